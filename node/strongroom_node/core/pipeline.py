@@ -235,6 +235,7 @@ class Pipeline:
         ):
             await self._validate_mfa_and_authorize(request, route, decision.mfa_methods)
             return True
+        request.has_sudo = decision.sudo
         request.granting_policies = decision.granting_policies
         request.granting_namespaces = decision.granting_namespaces
         if decision.page_limit:

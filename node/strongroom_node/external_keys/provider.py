@@ -12,6 +12,7 @@ from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Field, coerce_fields
+from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.system import SystemView
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
@@ -71,6 +72,8 @@ class Provider:
 
     At 20 ms per call, 32 concurrent calls already exceed every cloud's default request quota.
     """
+    check_write: Callable[[Request, Settings, Settings], None] | None = None
+    """Checks a config write, given the stored and the new values as they were written. Raises BadRequest."""
 
 
 def parse_settings(fields: Mapping[str, Field], values: dict[str, Any]) -> Settings:

@@ -123,6 +123,9 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     config = ProviderConfig(plugin=plugin, values=values)
     if before is not None:
         await _require_credentials_for_new_address(before, config, request)
+    if check_write := (await load_provider(plugin)).check_write:
+        stored = CONFIGS.get(view, name)
+        check_write(request, {} if stored is None else stored.values, values)
     await _check_config(engine, config, should_check_login=request.get("verify"))
     with view.transaction() as tx:
         stored = CONFIGS.get(tx, name)

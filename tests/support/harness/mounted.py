@@ -226,6 +226,7 @@ class Mounted:
             remote_address=address,
             client_certificate=certificates[0] if certificates else b"",
             client_chain=tuple(certificates[1:]),
+            has_sudo=True,
         )
         route_match = self.table.match(path, request.operation)
         if route_match is None:

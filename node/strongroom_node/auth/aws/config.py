@@ -13,6 +13,7 @@ from strongroom_node.auth.aws.engine import (
     IdentityConfig,
     STSRoleConfig,
 )
+from strongroom_node.sdk.cloud.aws._recipients import SigningTargets, protect_aws_credentials
 from strongroom_node.sdk.cloud.aws.client import (
     ENTERPRISE_DEFAULTS,
     ENTERPRISE_FIELDS,
@@ -53,7 +54,15 @@ def update_client_config(before: ClientConfig | None, request: Request) -> Clien
     """Return the client configuration updated with the request's fields. Raise BadRequest for an invalid endpoint."""
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
         check_endpoint(name, request.get(name, ""))
-    return apply_request_fields(before or ClientConfig(), request)
+    before = before or ClientConfig()
+    config = apply_request_fields(before, request)
+    protect_aws_credentials(request, _extract_targets(before), _extract_targets(config))
+    return config
+
+
+def _extract_targets(config: ClientConfig) -> SigningTargets:
+    endpoints = (config.endpoint, config.iam_endpoint, config.sts_endpoint)
+    return SigningTargets(config.access_key, endpoints, (config.sts_region,))
 
 
 def update_identity_config(before: IdentityConfig | None, request: Request) -> IdentityConfig:

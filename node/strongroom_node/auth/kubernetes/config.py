@@ -6,6 +6,8 @@ from strongroom_node.auth.kubernetes.account import load_public_key
 from strongroom_node.auth.kubernetes.engine import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, StringList, Text
+from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.kubernetes._pod import has_pod_token, is_pod_api
 from strongroom_node.sdk.kubernetes.client import build_base_url
 from strongroom_node.sdk.request import Request
 
@@ -52,6 +54,27 @@ def build_config(_old_config: Config | None, request: Request) -> Config:
     )
 
 
+def _build_checked_config(before: Config | None, request: Request) -> Config:
+    config = build_config(before, request)
+    if request.resolved_namespace.is_root and has_pod_token():
+        require_sudo_for_new_recipients(
+            request,
+            [] if before is None else _list_pod_token_recipients(before),
+            _list_pod_token_recipients(config),
+            "the token of the node's pod",
+            "set token_reviewer_jwt or disable_local_ca_jwt=true",
+        )
+    return config
+
+
+def _list_pod_token_recipients(config: Config) -> list[Recipient]:
+    """Return the server that receives the token of the node's pod, unless it is the pod's own API."""
+    url = build_base_url(config.host)
+    if config.token_reviewer_jwt.strip() or not config.allow_local_ca_jwt or is_pod_api(url, config.ca_cert):
+        return []
+    return [Recipient.from_url(url, config.ca_cert)]
+
+
 PATHS = CONFIG.paths(
     "config",
     fields={
@@ -73,7 +96,7 @@ PATHS = CONFIG.paths(
         ),
     },
     describe=_describe_config,
-    build_record=build_config,
+    build_record=_build_checked_config,
     # A read response cannot be written back, because it lacks the reviewer token. As in Vault, a write that omits the
     # token removes it.
     setting=False,

@@ -9,6 +9,8 @@ from strongroom_node.sdk.enterprise import NO_SCHEDULED_ROTATION, SCHEDULED_ROTA
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
 from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.ldap._recipients import list_recipients
 from strongroom_node.sdk.ldap.settings import FIELDS, check_group_filter, parse_settings
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
@@ -50,8 +52,18 @@ def update_config(before: Config | None, request: Request) -> Config:
             msgspec.structs.replace(config.settings, url=config.rotation_url).addresses()
         except ValueError:
             raise BadRequest("rotation_url must be a URL such as ldap://host:389 or ldaps://host") from None
-    # Setting `bindpass` discards `next_bindpass`, the new password of an unfinished rotation.
-    return msgspec.structs.replace(config, next_bindpass="") if request.has("bindpass") else config
+    if request.has("bindpass"):  # this discards `next_bindpass`, the new password of an unfinished rotation
+        return msgspec.structs.replace(config, next_bindpass="")
+    if config.settings.bindpass:
+        require_sudo_for_new_recipients(request, _list_all_recipients(before), _list_all_recipients(config), "bindpass")
+    return config
+
+
+def _list_all_recipients(config: Config) -> list[Recipient]:
+    urls = filter(None, (config.settings.url, config.rotation_url))
+    return [
+        recipient for url in urls for recipient in list_recipients(msgspec.structs.replace(config.settings, url=url))
+    ]
 
 
 async def write(engine: LDAPEngine, request: Request) -> Response | None:

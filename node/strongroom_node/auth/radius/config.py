@@ -6,6 +6,7 @@ from strongroom_node.auth.radius.engine import CONFIG, Config
 from strongroom_node.auth.radius.exchange import NAME_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params, sanitize_policies
@@ -42,6 +43,9 @@ def update_config(existing_config: Config | None, request: Request) -> Config:
         raise BadRequest("'port' or 'nas_port' is out of range")
     if len(config.nas_identifier.encode(errors="replace")) > NAME_BYTES_MAX:
         raise BadRequest(f"'nas_identifier' must have at most {NAME_BYTES_MAX} bytes")
+    if not request.has("secret"):  # a server can guess the secret offline from one request
+        previous_recipient = Recipient((existing_config.host, existing_config.port))
+        require_sudo_for_new_recipients(request, [previous_recipient], [Recipient((config.host, port))], "secret")
     return config
 
 

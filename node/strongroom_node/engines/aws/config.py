@@ -15,6 +15,7 @@ from strongroom_node.engines.aws.engine import (
     RootConfig,
     render_name,
 )
+from strongroom_node.sdk.cloud.aws._recipients import SigningTargets, protect_aws_credentials
 from strongroom_node.sdk.cloud.aws.client import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Int, StringList, Text
@@ -45,7 +46,13 @@ def update_root(before: RootConfig | None, request: Request) -> RootConfig:
         check_endpoint("sts_fallback_endpoints", endpoint)
     for name_type in (IAM, STS):
         render_name(root.username_template, "name", "role", name_type, 0.0)
+    protect_aws_credentials(request, _extract_targets(before), _extract_targets(root))
     return root
+
+
+def _extract_targets(root: RootConfig) -> SigningTargets:
+    endpoints = (root.iam_endpoint, root.sts_endpoint, *root.sts_fallback_endpoints)
+    return SigningTargets(root.access_key, endpoints, (root.region, root.sts_region, *root.sts_fallback_regions))
 
 
 async def _write_root(engine: AWSSecretsEngine, request: Request) -> Response | None:

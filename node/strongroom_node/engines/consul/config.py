@@ -15,6 +15,7 @@ from strongroom_node.engines.consul.engine import (
     describe_failure,
 )
 from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebRequestFailed, apply_request_fields
+from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
 
 FIELDS: Final = {
     "address": Text("Address of a Consul agent, as host:port or unix://PATH.", required=True, common=True),
@@ -62,15 +63,21 @@ def _is_tls_valid(config: Config) -> bool:
     return True
 
 
+def _build_recipient(config: Config) -> Recipient:
+    return Recipient.from_url(config.base_url, config.ca_cert)
+
+
 async def _write_config(engine: ConsulEngine, request: Request) -> Response | None:
     """Store the configuration. The stored token is reused only for the same address, so it is never sent elsewhere."""
     config, before = parse_config(request), ACCESS_CONFIG.get(engine.view)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.address.startswith(UNIX_PREFIX):
         engine.system.require_host_identity("set a TCP address")
-    if not config.token:
-        is_same_agent = before is not None and (before.address, before.scheme) == (config.address, config.scheme)
-        config = replace(config, token=before.token if before and is_same_agent else await _bootstrap(engine, config))
+    if not config.token and before is not None and (before.address, before.scheme) == (config.address, config.scheme):
+        require_sudo_for_new_recipients(request, [_build_recipient(before)], [_build_recipient(config)], "token")
+        config = replace(config, token=before.token)
+    elif not config.token:
+        config = replace(config, token=await _bootstrap(engine, config))
     await ACCESS_CONFIG.update_from_request(engine, request, lambda _before, _request: config)
     await engine.system.retry_revocations()
     return Response(warnings=warnings) if warnings else None

@@ -23,6 +23,7 @@ from strongroom_node.engines.database.external_connections import (
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.connection_url import PASSWORD
 from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordRejected
+from strongroom_node.engines.database.recipients import protect_stored_password
 from strongroom_node.engines.database.records import CONFIGS, DELETED_CONFIGS, USERS_PREFIX, Config
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.root import ROTATE_AFTER_READ_SECONDS, ROTATION_TASK
@@ -173,6 +174,8 @@ def update_connection(before: Config | None, request: Request, *, may_percent_de
         and (password != config.root.current_account.password or config.root.pending_password)
     ):
         _require_same_server(before, config)
+        if config.root.current_account.password or config.root.pending_password:
+            protect_stored_password(request, before, config)
     if config.host and not config.username:
         raise BadRequest("error creating database object: username cannot be empty")
     parse_statements(config.root_rotation_statements, plugin.dialect)
@@ -185,10 +188,8 @@ def update_connection(before: Config | None, request: Request, *, may_percent_de
 def _require_same_server(before: Config, after: Config) -> None:
     """Raise BadRequest if the update could send a stored password that the request omits to another server.
 
-    The check always applies to a connection with `host` (Redis). It applies to a connection with `connection_url` only
-    if `hide_root` is set, because earlier releases allowed its host to change. A change from `host` to `connection_url`
-    is rejected too, because it would bypass the check. Without `hide_root`, a Redis server's port may change, because
-    Terraform does not send the password again for that change.
+    This applies even with `sudo`: to the hosts and ports of a connection with `hide_root`, and to the `host` of a Redis
+    connection. A change from `host` to `connection_url` is rejected too, because it would bypass the check.
     """
     hint = "provide the password again, because the stored password is never sent to a different host"
     if before.hide_root and parse_address(before).address.hosts != parse_address(after).address.hosts:

@@ -9,8 +9,13 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.external.client import PluginRejected
-from strongroom_node.engines.database.external.details import apply_connection_details, build_connection_details
+from strongroom_node.engines.database.external.details import (
+    REDACTED_SETTINGS,
+    apply_connection_details,
+    build_connection_details,
+)
 from strongroom_node.engines.database.plugins import registry
+from strongroom_node.engines.database.recipients import protect_external_secret
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.errors import BadRequest, Internal, SystemUnreachable
 from strongroom_node.sdk.request import Request
@@ -77,14 +82,17 @@ def update_external_connection(existing_config: Config | None, request: Request,
     details = {name: value for name, value in request.data.items() if name not in _NON_PLUGIN_FIELDS}
     updated = apply_connection_details(replace(config, external_version=version, **changes), stored | details)
     password = config.root.current_account.password
-    is_password_protected = config.hide_root and password and updated.root.current_account.password == password
     is_password_provided = details.get("password") == password and not config.root.pending_password
-    if is_password_protected and not is_password_provided and updated.details != config.details:
+    keeps_password = password and updated.root.current_account.password == password and not is_password_provided
+    if config.hide_root and keeps_password and updated.details != config.details:
         # Any changed setting counts as a change of host, because the engine cannot tell which one holds the address.
         raise BadRequest(
             "hide_root is set: provide the password again, "
             "because the stored password is never sent to a different host"
         )
+    kept_secrets = sorted(name for name in REDACTED_SETTINGS if stored.get(name) and name not in details)
+    if keeps_password or kept_secrets:
+        protect_external_secret(request, config, updated, "password" if keeps_password else kept_secrets[0])
     # Setting `rotation_period` clears `rotation_schedule`, and vice versa.
     return select_period_or_schedule(updated, request)
 

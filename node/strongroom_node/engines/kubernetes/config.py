@@ -7,6 +7,8 @@ from msgspec.structs import replace
 from strongroom_node.engines.kubernetes.engine import CONFIG, Config, KubernetesSecretsEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Text
+from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.kubernetes._pod import SERVICE_HOST, read_pod_ca
 from strongroom_node.sdk.kubernetes.client import build_base_url
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
@@ -37,8 +39,20 @@ def update_config(before: Config | None, request: Request) -> Config:
     token = config.service_account_jwt.strip()
     if not (token.isascii() and token.isprintable()):
         raise BadRequest("service_account_jwt must be one line of ASCII characters")
-    # `jwt_host` records the host for which the JWT was provided, so that the JWT is not sent to another host.
-    return replace(config, jwt_host=config.kubernetes_host) if request.has("service_account_jwt") else config
+    if request.has("service_account_jwt"):
+        # `jwt_host` records the host for which the JWT was provided, so that the JWT is not sent to another host.
+        return replace(config, jwt_host=config.kubernetes_host)
+    if before is not None and token:
+        recipients = [_build_recipient(config)]
+        require_sudo_for_new_recipients(request, [_build_recipient(before)], recipients, "service_account_jwt")
+    return config
+
+
+def _build_recipient(config: Config) -> Recipient:
+    """Return the only recipient of the stored JWT. Without a host, that is the API of the node's pod."""
+    default_ca = "" if config.disable_local_ca_jwt else read_pod_ca()
+    url = build_base_url(config.jwt_host or SERVICE_HOST)
+    return Recipient.from_url(url, config.kubernetes_ca_cert or default_ca)
 
 
 async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:

@@ -19,7 +19,9 @@ from strongroom_node.engines.ldap.records import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal._recipients import require_sudo_for_new_recipients
 from strongroom_node.sdk.ldap import settings
+from strongroom_node.sdk.ldap._recipients import list_recipients
 from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.password_policies import check_password_policy
@@ -149,6 +151,19 @@ def update_config(before: Config | None, request: Request, now: float) -> Config
     return config
 
 
+def _protect_stored_passwords(request: Request, before: Config, config: Config) -> None:
+    """Raise BadRequest if a caller without `sudo` weakens the TLS that protects a password that stays stored."""
+    if not config.servers <= before.servers:
+        return  # `update_config` has discarded the stored passwords
+    recipients = list_recipients(before.settings), list_recipients(config.settings)
+    # A written `bindpass` does not discard a rotated password; see `_protect_rotated_password`.
+    if before.passwords.changed_at or len(before.bind_passwords) > 1:
+        remedy = "set a new password in the directory, and delete and rewrite the configuration"
+        require_sudo_for_new_recipients(request, *recipients, "the password that rotate-root has set", remedy)
+    elif not request.get("bindpass"):
+        require_sudo_for_new_recipients(request, *recipients, "bindpass")
+
+
 async def _protect_rotated_password(before: Config, config: Config) -> tuple[Config, str]:
     """Prevent an outdated `bindpass`, which Terraform resends, from replacing a rotated password.
 
@@ -203,6 +218,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
         before = CONFIG.get(engine.view)
         config, warning = update_config(before, request, now), ""
         if before is not None:
+            _protect_stored_passwords(request, before, config)
             try:
                 config, warning = await _protect_rotated_password(before, config)
             except SystemUnreachable as error:

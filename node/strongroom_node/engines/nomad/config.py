@@ -26,6 +26,7 @@ from strongroom_node.sdk.api import (
     apply_request_fields,
     parse_base_url,
 )
+from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
 
 REQUIRED_STORAGE_FORMAT: Final = 4
 """The format that all nodes must support. An older node lacks this engine, and could not revoke its leases."""
@@ -59,12 +60,19 @@ def update_config(before: Config | None, request: Request) -> Config:
         base_url = parse_base_url(config.address)
     except ValueError:
         raise BadRequest("address must be an http or https URL without credentials or a query string") from None
-    if before is not None and "token" not in request.fields and base_url != parse_base_url(before.address):
+    if before is None or "token" in request.fields:
+        return config
+    if base_url != parse_base_url(before.address):
         raise BadRequest(
             "address has changed: provide the token again, "
             "because the stored token is never sent to a different address"
         )
+    require_sudo_for_new_recipients(request, [_build_recipient(before)], [_build_recipient(config)], "token")
     return config
+
+
+def _build_recipient(config: Config) -> Recipient:
+    return Recipient.from_url(parse_base_url(config.address), config.ca_cert)
 
 
 def _list_warnings(config: Config, before: Config | None) -> list[str]:

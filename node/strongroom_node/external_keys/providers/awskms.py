@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
+from strongroom_node.sdk.cloud.aws._recipients import SigningTargets, protect_aws_credentials
 from strongroom_node.sdk.cloud.aws.client import (
     AWS,
     AWSErrorResponse,
@@ -35,6 +36,7 @@ from strongroom_node.sdk.errors import (
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
+from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.web import WebClient
 
 MESSAGE_BYTES_MAX: Final = 4096
@@ -179,6 +181,15 @@ def _decode_field(response: dict[str, Any], name: str) -> bytes:
         raise UpstreamFailed(_INVALID_RESPONSE) from None
 
 
+def _protect_node_identity(request: Request, before: Settings, after: Settings) -> None:
+    if not after.get("access_key"):  # a new endpoint needs a stored key again, even with `sudo`
+        protect_aws_credentials(request, _extract_targets(before), _extract_targets(after))
+
+
+def _extract_targets(values: Settings) -> SigningTargets:
+    return SigningTargets(str(values.get("access_key") or ""), (str(values.get("endpoint") or ""),))
+
+
 PROVIDER: Final = Provider(
     config_fields={
         "region": Text("Region of the keys.", required=True),
@@ -189,4 +200,5 @@ PROVIDER: Final = Provider(
     },
     key_fields={"kms_key_id": Text("ID, ARN or alias of the key.", required=True)},
     create_client=AWSKeyClient,
+    check_write=_protect_node_identity,
 )

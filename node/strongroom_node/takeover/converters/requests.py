@@ -24,4 +24,4 @@ def build_request(paths: Iterable[Path], pattern: str, data: Mapping[str, Any]) 
             fields |= coerce_fields({name: path.fields[name]}, {name: list(value) if type(value) is tuple else value})
         except BadRequest as error:
             raise Omitted(f"its value of {name} is not supported") from error
-    return Request(Operation.UPDATE, pattern, declaration=path, fields=fields)
+    return Request(Operation.UPDATE, pattern, declaration=path, fields=fields, has_sudo=True)

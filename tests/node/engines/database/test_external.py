@@ -16,7 +16,7 @@ from strongroom_node.engines.database.external.details import describe_details, 
 from strongroom_node.engines.database.records import Config
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.plugin_host.errors import PluginCallRejected, PluginFailed
-from strongroom_node.sdk.errors import SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 from strongroom_node.sdk.parsing.protobuf_messages import Empty, encode_message, parse_message
 from strongroom_node.sdk.parsing.protobuf_struct import decode_struct, encode_struct
 
@@ -192,6 +192,22 @@ async def test_stored_password_is_not_reused_for_another_plugin_or_for_another_s
     builtin = {"plugin_name": "redis-database-plugin", "host": "127.0.0.1", "port": 1, "verify_connection": False}
     await node.request("update", "db/config/one", username="root", **builtin)
     assert node.core.components.router.find("db/").engine.get_config("one").root.current_account.password == ""
+
+
+@pytest.mark.guarantee(label="G55")
+async def test_changed_setting_needs_sudo_or_every_stored_secret(node, database):
+    await node.policy("writer", 'path "db/config/one" { capabilities = ["update"] }')
+    write = partial(node.request, "update", "db/config/one", await node.token("writer"))
+    await write(max_open_connections=2, allowed_roles="*", private_key="key")
+    for secrets, missing in (({"private_key": "key"}, "password"), ({"password": "first"}, "private_key")):
+        with pytest.raises(BadRequest, match=f"provide {missing} in the same write"):
+            await write(server="two", **secrets)
+    assert all(config.get("server") != "two" for config in database.configs)
+    await write(server="two", password="first", private_key="key")
+    await node.request("update", "db/rotate-root/one")
+    with pytest.raises(BadRequest, match="sudo"):
+        await write(server="three", password="first", private_key="key")
+    await node.request("update", "db/config/one", server="three")
 
 
 async def test_role_rejects_an_unsupported_credential_type_and_its_read_omits_the_ca_key(node):

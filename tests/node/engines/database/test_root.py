@@ -104,6 +104,21 @@ async def test_host_change_with_the_old_password_does_not_send_the_rotated_passw
         assert not other.accepted
 
 
+@pytest.mark.guarantee(label="G55")
+async def test_host_change_without_sudo_is_rejected_before_the_stored_password_is_sent(root_node, postgres):
+    await root_node.policy("writer", 'path "database/config/pg" { capabilities = ["update"] }')
+    writer = await root_node.token("writer")
+    async with Relay(postgres.port) as other:
+        move = {"connection_url": f"postgresql://{{{{username}}}}:{{{{password}}}}@{other.address}/app"}
+        assert "provide password" in str(await root_node.expect_error("update", "database/config/pg", writer, move))
+        await root_node.request("update", "database/rotate-root/pg")
+        error = await root_node.expect_error("update", "database/config/pg", writer, move, password="first")
+        assert "the password that rotate-root has set" in str(error)
+        assert not other.accepted
+        await root_node.request("update", "database/config/pg", **move)
+        assert other.accepted
+
+
 def test_root_password_from_before_a_rotation_is_accepted_for_a_different_username():
     passwords = Passwords(given=Account(username="a", password="first"))
     rotated = Config(root=passwords).with_rotation_step(Passwords(given=Account(username="a", password="made")))

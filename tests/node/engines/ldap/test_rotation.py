@@ -223,3 +223,13 @@ async def test_missing_password_policy_gets_a_warning_on_config_write_and_fails_
     with pytest.raises(BadRequest, match='"later" does not exist'):
         await node.request("update", "ldap/rotate-root")
     assert await tree.accepts("vault", MANAGER_PASSWORD)
+
+
+@pytest.mark.guarantee(label="G55")
+async def test_weaker_tls_for_a_rotated_password_needs_sudo_even_with_a_bindpass(node, tree):
+    await node.policy("writer", 'path "ldap/config" { capabilities = ["update"] }')
+    await node.request("update", "ldap/rotate-root")
+    change = {"insecure_tls": True, "bindpass": tree.config["bindpass"]}
+    error = await node.expect_error("update", "ldap/config", await node.token("writer"), change)
+    assert "the password that rotate-root has set with weaker TLS" in str(error)
+    await node.request("update", "ldap/config", **change)

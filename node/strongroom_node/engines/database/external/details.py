@@ -18,7 +18,7 @@ DETAILS_BYTES_MAX: Final = 256 * 1024
 DEPTH_MAX: Final = 16
 
 _SUPPORTED_TYPES: Final = "supported_credential_types"
-_REDACTED_SETTINGS: Final = frozenset({"password", "private_key", "service_account_json", "tls_certificate_key"})
+REDACTED_SETTINGS: Final = frozenset({"password", "private_key", "service_account_json", "tls_certificate_key"})
 """The settings that are omitted when a client reads the connection."""
 _SECRET_NAME: Final = re.compile(r"passw|secret|token|key|credential(?!_types)|pem_|_json", re.IGNORECASE)
 _URL_PASSWORD: Final = re.compile(r"(?:[a-z][\w+.:-]{0,63}://)?[^:/@]*[:/](?!/)(.+)@[^@]*", re.DOTALL)
@@ -64,7 +64,7 @@ def check_details(details: Mapping[str, Any]) -> None:
 
 def describe_details(config: Config) -> dict[str, Any]:
     """Return the settings for a read, without passwords and private keys."""
-    details = {name: value for name, value in (config.details or {}).items() if name not in _REDACTED_SETTINGS}
+    details = {name: value for name, value in (config.details or {}).items() if name not in REDACTED_SETTINGS}
     if match := _match_url_password(details):
         details["connection_url"] = match.string[: match.start(1)] + "xxxxx" + match.string[match.end(1) :]
     return details

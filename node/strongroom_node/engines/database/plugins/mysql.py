@@ -7,7 +7,6 @@ This plugin stores no marks.
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from typing import Any, Final
 
 import aiomysql
@@ -28,7 +27,7 @@ from strongroom_node.engines.database.plugins.port import (
     UserChange,
     UserRemoval,
 )
-from strongroom_node.engines.database.plugins.tls import build_client_context
+from strongroom_node.engines.database.plugins.tls import build_client_context, resolve_mysql_tls
 from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import MYSQL, Statement, quote_sql
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
@@ -307,7 +306,7 @@ class MySQL:
 
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> MySQLSession:
         """Log in to the first reachable host."""
-        mode, tls = _resolve_tls(address.tls, tls)
+        mode, tls = resolve_mysql_tls(address.tls, tls)
         for number, (host, port) in enumerate(address.hosts, 1):
             connection = TLSEnforcingConnection(
                 host=host,
@@ -345,18 +344,6 @@ LEGACY_PLUGIN: Final[DatabasePlugin] = LegacyMySQL()
 
 def _is_stateless(change: UserChange) -> bool:
     return all(command.startswith(_STATELESS_COMMANDS) for command in change.commands)
-
-
-def _resolve_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
-    """Resolve the TLS mode as Vault does.
-
-    A configured certificate enables TLS regardless of the URL, and `tls_skip_verify` applies only in that case.
-    """
-    if not (tls.ca_certificates or tls.certificate):
-        return mode, tls
-    if tls.skip_verify:
-        return "require", replace(tls, ca_certificates="")
-    return ("verify-full" if mode in {"disable", "prefer"} else mode), tls
 
 
 def _quote_string(value: str) -> str:

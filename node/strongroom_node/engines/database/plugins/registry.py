@@ -43,6 +43,11 @@ def load_plugin(name: str) -> DatabasePlugin:
         raise BadRequest(str(error)) from error
 
 
+def find_protocol(name: str) -> str:
+    """Return a name that is equal for the plugins that speak the same protocol."""
+    return _PLUGINS[name][0] if name in _PLUGINS else name
+
+
 def list_names() -> list[str]:
     """List the built-in and the installed plugins in alphabetical order."""
     return sorted({*_PLUGINS, *_find_installed()})

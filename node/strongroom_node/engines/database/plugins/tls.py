@@ -2,6 +2,7 @@
 
 import os
 import ssl
+from dataclasses import replace
 
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.engines.database.plugins.port import TLSFiles
@@ -10,17 +11,10 @@ from strongroom_node.sdk.errors import BadRequest
 
 
 def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
-    """Build a TLS context, or return None for `disable`. Raises BadRequest for an invalid certificate or key.
-
-    As in libpq, if a CA is configured, the server's certificate is verified against it in every mode except `disable`.
-    The hostname is verified only in `verify-full`.
-    """
+    """Build a TLS context, or return None for `disable`. Raises BadRequest for an invalid certificate or key."""
     if mode == "disable":
         return None
-    if mode == "verify-full":
-        verification = Verification.FULL
-    else:
-        verification = Verification.CHAIN if mode == "verify-ca" or files.ca_certificates else Verification.NONE
+    verification = select_verification(mode, files)
     context = create_client_context(verification, has_own_cas=bool(files.ca_certificates), minimum_version=None)
     try:
         if files.ca_certificates:
@@ -32,6 +26,28 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
             "tls_ca or ca_cert is not a certificate, or private_key does not match tls_certificate"
         ) from None
     return context
+
+
+def select_verification(mode: str, files: TLSFiles) -> Verification:
+    """Return how a mode other than `disable` verifies the server.
+
+    As in libpq, a configured CA verifies the certificate in every mode, and only `verify-full` verifies the hostname.
+    """
+    if mode == "verify-full":
+        return Verification.FULL
+    return Verification.CHAIN if mode == "verify-ca" or files.ca_certificates else Verification.NONE
+
+
+def resolve_mysql_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
+    """Resolve the TLS mode of a MySQL connection as Vault does.
+
+    A configured certificate enables TLS regardless of the URL, and `tls_skip_verify` applies only in that case.
+    """
+    if not (tls.ca_certificates or tls.certificate):
+        return mode, tls
+    if tls.skip_verify:
+        return "require", replace(tls, ca_certificates="")
+    return ("verify-full" if mode in {"disable", "prefer"} else mode), tls
 
 
 def uses_default_client_certificate(mode: str, files: TLSFiles) -> bool:
