@@ -24,11 +24,13 @@ from strongroom_node.engines.kv.merge_patch import merge_patch
 from strongroom_node.engines.kv.record import Config, SecretMetadata, SecretVersion
 from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
+from strongroom_node.sdk._misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, FieldInvalid, Int, Map, Text
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import WRITES, Request
 from strongroom_node.sdk.response import Response, build_not_found_response
+from strongroom_node.spelling import find_intended_name
 from strongroom_storage.transaction import Transaction
 
 _CAS = Int()
@@ -73,12 +75,27 @@ def parse_cas(request: Request) -> int | None:
     """Return the check-and-set version of the request, or None. Raises BadRequest."""
     options: dict[str, Any] | None = request.fields.get("options")
     if not options or "cas" not in options:
+        if options or len(request.data) > 1:
+            _reject_misplaced_cas(request, options or {})
         return None
     try:
         cas: int = _CAS.coerce(options["cas"])
     except FieldInvalid as error:
         raise BadRequest("error parsing check-and-set parameter") from error
     return cas
+
+
+def _reject_misplaced_cas(request: Request, options: dict[str, Any]) -> None:
+    """Raise BadRequest if a request without `options.cas` has tried to set it, because it would overwrite any version.
+
+    Terraform always sends `cas` beside `options`, and other clients send 0 for a `cas` that is not set.
+    """
+    misplaced = [name for name, value in options.items() if value is not None]
+    if request.data.get("options") is None:
+        misplaced = [name for name, value in request.data.items() if value and value != "0"]
+    for name in misplaced[:UNKNOWN_FIELDS_CHECKED_MAX]:
+        if find_intended_name(name, ("cas",) if options else ("cas", "options")):
+            raise BadRequest(f'"{name}" has no effect here: for check-and-set, send "options": {{"cas": VERSION}}')
 
 
 def check_cas(config: Config, secret: SecretMetadata | None, cas: int | None) -> None:

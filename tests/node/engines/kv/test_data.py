@@ -264,3 +264,24 @@ async def test_patch_does_not_copy_a_version_past_its_deletion_time(v2, clock):
     await put(v2, "a", {"v": 1})
     clock.advance(10)
     assert (await v2.request("patch", "data/a", {"data": {"w": 2}})).missing
+
+
+@pytest.mark.parametrize("operation", ["update", "patch"])
+@pytest.mark.parametrize(
+    "fields",
+    [{"cas": 1}, {"cas": "1", "options": None}, {"options": {"CAS": 0}}, {"option": {"cas": 1}}],
+    ids=["beside-data", "null-options", "misspelled-cas", "misspelled-options"],
+)
+async def test_cas_outside_its_place_is_rejected(v2, operation, fields):
+    await put(v2, "app", {"a": "1"})
+    with pytest.raises(BadRequest, match="for check-and-set, send"):
+        await v2.request(operation, "data/app", {"data": {"a": "2"}, **fields})
+    assert (await v2.body("read", "data/app"))["data"] == {"a": "1"}
+
+
+@pytest.mark.parametrize(
+    "fields", [{"cas": 0}, {"cas": "0"}, {"cas": 7, "options": {}}, {"options": {"max_versions": 1, "Cas": None}}]
+)
+async def test_cas_placeholder_of_a_client_is_accepted(v2, fields):
+    await put(v2, "app", {"a": "1"})
+    assert (await v2.body("update", "data/app", {"data": {"a": "2"}, **fields}))["version"] == 2
