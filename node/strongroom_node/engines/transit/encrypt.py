@@ -2,6 +2,7 @@
 
 from functools import cache, partial
 from io import BytesIO
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -29,6 +30,7 @@ from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, KEY_TYPE
 from strongroom_node.engines.transit.keys import KeySettings, get_or_create_key
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.wire_format import build_json_prefix, decode_base64_field, encode_json_string
+from strongroom_node.sdk._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text
 from strongroom_node.sdk.names.validation import validate_name
@@ -51,6 +53,9 @@ class EncryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
     associated_data: str | None = None
     key_version: int = 0
     padding_scheme: str | None = None
+
+
+_ITEM_FIELD_NAMES: Final = frozenset(EncryptItem.__struct_fields__)
 
 
 class EncryptionTarget(msgspec.Struct, frozen=True):
@@ -142,8 +147,11 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
 async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
     items = inherit_fields(request, parse_items(request, EncryptItem))
     reject_partial_contexts([item.context for item in items])
+    _reject_lost_associated_data(request, items)
     key = engine.get_key(request.fields["name"])
     if key is None:
+        if request.get("context") and not items[0].context:
+            raise BadRequest("context beside batch_input would not make the new key derived: set it in each item")
         key = await _create_missing_key(engine, request, has_context=bool(items[0].context))
     if key.key_type.is_external:
         outcome = await run_external_batch(items, ExternalEncryptor(engine, key).encrypt_item, build_error_result)
@@ -163,6 +171,22 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
         is_slow=False,
     )
     return build_batch_response_with_status(request, EncryptItem, results, failure_count)
+
+
+def _reject_lost_associated_data(request: Request, items: list[EncryptItem]) -> None:
+    """Raise BadRequest if an item would be encrypted without the associated data that the caller has provided.
+
+    Decryption only warns, so that such ciphertexts of earlier releases and of Vault still decrypt.
+    """
+    if request.fields.get("associated_data") and not all(item.associated_data for item in items):
+        raise BadRequest(
+            "associated_data has no effect beside batch_input: set it in each item, both to encrypt and to decrypt"
+        )
+    raw_items = request.fields["batch_input"]
+    if not _ITEM_FIELD_NAMES.issuperset(chain.from_iterable(raw_items)):
+        unbound_items = (item for item in raw_items if not item.get("associated_data"))
+        values = {name: value for item in unbound_items for name, value in item.items() if value}
+        reject_misspelled_restrictions(values, _ITEM_FIELD_NAMES)
 
 
 async def _create_missing_key(engine: TransitEngine, request: Request, *, has_context: bool) -> TransitKey:

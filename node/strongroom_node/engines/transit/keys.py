@@ -21,7 +21,7 @@ from strongroom_node.engines.transit.key_types import (
 from strongroom_node.engines.transit.record import HKDF, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text
+from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
@@ -201,7 +201,7 @@ async def read(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def create(engine: TransitEngine, request: Request) -> Response | None:
-    """Create a key. An existing key is left unchanged and described with a warning."""
+    """Create a key. An existing key is left unchanged, and described with a warning if it is of the requested kind."""
     name = validate_name(request.fields["name"])
     key = engine.get_key(name)
     key_type = parse_requested_type(request)
@@ -223,7 +223,26 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
         key = await get_or_create_key(engine, name, settings)
     else:
         warnings.append(f"key {name} already existed")
+    _require_requested_kind(request, key, settings)  # a concurrent request may have created the key, too
     return Response(data=describe_key(engine, name, key, context), warnings=warnings)
+
+
+def _require_requested_kind(request: Request, key: TransitKey, settings: KeySettings) -> None:
+    """Raise BadRequest if a key lacks a requested property that cannot be changed later.
+
+    False and 0 request nothing, because Terraform and typed clients send them for fields that are not set.
+    """
+    is_different = {
+        "type": request.has("type") and key.type != settings.key_type.name,
+        "derived": settings.derived and not key.derived,
+        "convergent_encryption": settings.convergent and not key.convergent,
+        "key_size": request.get("key_size") and key.key_size != settings.key_size,
+    }
+    if names := " and ".join(name for name, differs in is_different.items() if differs):
+        raise BadRequest(
+            f"this key already exists with the type {key.type}, and differs in {names}, which cannot be changed: "
+            f"choose another name, or omit {names} to accept the existing key"
+        )
 
 
 async def delete(engine: TransitEngine, request: Request) -> Response | None:
@@ -270,7 +289,7 @@ async def _set_soft_deleted(
 
 _NAME_FIELD: Final = Text("Name of the key.")
 MANAGED_KEY_FIELDS: Final = dict.fromkeys(
-    ("managed_key_id", "managed_key_name"), Ignored("Managed keys are not supported; see external_key_ref.")
+    ("managed_key_id", "managed_key_name"), Unsupported("use external_key_ref for a key in an HSM or KMS")
 )
 _HYBRID_FIELDS: Final = dict.fromkeys(
     ("hybrid_key_type_ec", "hybrid_key_type_pqc"), Ignored("Hybrid key types are not supported.")

@@ -6,7 +6,7 @@ from support.harness.transit import b64
 TEXT = b64(b"text")
 OTHER = b64(b"other")
 IGNORED_BESIDE = {
-    "encrypt/k": {"key_version": 1, "context": OTHER, "associated_data": OTHER},
+    "encrypt/k": {"key_version": 1, "context": OTHER},
     "decrypt/k": {"context": OTHER, "associated_data": OTHER},
     "rewrap/k": {"key_version": 1, "context": OTHER, "associated_data": OTHER},
     "hmac/k": {},
@@ -14,8 +14,8 @@ IGNORED_BESIDE = {
     "verify/s": {"context": OTHER, "signature": "a", "hmac": "a"},
 }
 IGNORED_IN_ITEM = {
-    "encrypt/k": {"nonce": OTHER, "type": "aes128-gcm96", "associatedData": OTHER},
-    "decrypt/k": {"decrypt_padding_scheme": "oaep"},
+    "encrypt/k": {"nonce": OTHER, "type": "aes128-gcm96"},
+    "decrypt/k": {"associatedData": OTHER, "decrypt_padding_scheme": "oaep"},
     "rewrap/k": {"padding_scheme": "oaep"},
     "hmac/k": {"key_version": 1, "algorithm": "sha2-512"},
     "sign/s": {"key_version": 1, "hash_algorithm": "sha2-512", "prehashed": True},
@@ -68,6 +68,26 @@ async def test_misplaced_fields_cause_warnings_and_change_no_result(transit, ite
 async def test_placeholder_repeated_or_inherited_field_causes_no_warning(transit, items, path, in_item, beside):
     response, _ = await transit.batch(path, [items[path] | in_item], **beside)
     assert response.warnings == []
+
+
+@pytest.mark.parametrize(
+    ("in_item", "beside", "message"),
+    [
+        ({}, {"associated_data": OTHER}, "set it in each item"),
+        ({"associatedData": OTHER}, {}, 'did you mean "associated_data"'),
+        ({}, {"context": OTHER}, "would not make the new key derived"),
+    ],
+)
+async def test_batch_that_would_lose_its_binding_is_rejected_and_creates_no_key(transit, in_item, beside, message):
+    batch = [{"plaintext": TEXT, "associated_data": OTHER}, {"plaintext": TEXT, **in_item}]
+    assert message in await transit.expect_error("update", "encrypt/k", batch_input=batch, **beside)
+    assert await transit.request("read", "keys/k") is None
+
+
+async def test_batch_whose_items_all_have_their_binding_may_repeat_it_beside_them(transit):
+    binding = {"associated_data": OTHER, "context": OTHER}
+    _, (result,) = await transit.batch("encrypt/k", [{"plaintext": TEXT, "associatedData": None, **binding}], **binding)
+    assert (await transit.post("decrypt/k", ciphertext=result["ciphertext"], **binding))["plaintext"] == TEXT
 
 
 async def test_warnings_are_limited_in_number_and_length(transit, items):

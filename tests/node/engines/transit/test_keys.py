@@ -39,9 +39,27 @@ async def test_new_key_has_the_default_settings(transit):
 
 async def test_creating_an_existing_key_changes_nothing_and_warns(transit):
     await transit.key()
-    response = await transit.request("update", "keys/k", {"type": "rsa-2048", "exportable": True})
+    response = await transit.request("update", "keys/k", {"type": "aes256-gcm96", "exportable": True})
     assert json_of(response) == DEFAULTS
     assert response.warnings == ["key k already existed"]
+
+
+@pytest.mark.parametrize(
+    ("existing", "requested", "field"),
+    [
+        ({}, {"type": "ed25519"}, "type"),
+        ({"type": "ed25519"}, {"type": "aes256-gcm96"}, "type"),
+        ({"type": "mldsa-44"}, {"type": "ml-dsa", "parameter_set": "65"}, "type"),
+        ({}, {"derived": True}, "derived"),
+        ({"derived": True}, {"derived": True, "convergent_encryption": True}, "convergent_encryption"),
+        ({"type": "hmac", "key_size": 32}, {"type": "hmac", "key_size": 64}, "key_size"),
+    ],
+)
+async def test_creating_an_existing_key_of_another_kind_is_rejected(transit, existing, requested, field):
+    key = await transit.key(**existing)
+    assert f"differs in {field}," in await transit.expect_error("update", "keys/k", **requested)
+    for repeated in (existing, {"derived": False, "convergent_encryption": False, "key_size": 0}):
+        assert await transit.key(**repeated) == key
 
 
 @pytest.mark.parametrize(
