@@ -219,7 +219,7 @@ async def test_certificates_equal_those_of_vault(pair, hierarchy):
     while issued.total() < CERTIFICATES and len(differences) < 20:
         role = random_full_role(random)
         await pair.write_to_vault("roles/r", role)
-        await pair.ours.request("update", "roles/r", role)
+        await pair.ours.request("update", "roles/r", role | {"not_after_bound": "permit"})  # as Vault behaves
         for _ in range(REQUESTS_PER_ROLE):
             path, request = (random_ca_request if random.random() < 0.2 else random_leaf_request)(random)
             (theirs, their_error), (ours, our_error), seconds = await pair.write(path, request)

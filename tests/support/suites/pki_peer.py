@@ -69,6 +69,8 @@ def random_role(random):
         "not_after_bound": random.choice(["permit", "permit", "forbid", "ttl-limited", "2150-01-01T00:00:00Z"]),
         "not_before_bound": random.choice(["permit", "permit", "forbid", "duration"]),
     }
+    if role["not_after_bound"].endswith("Z"):
+        role["max_ttl"] = 0  # which would also limit `not_after` here, but not in OpenBao
     return role
 
 

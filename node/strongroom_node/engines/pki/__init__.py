@@ -66,6 +66,7 @@ ENGINE = EngineType(
     secrets=(revoke.LEASE,),
     periodic=run_periodic_work,
     periodic_during_takeover_hold=run_periodic_work_during_takeover_hold,
+    record_checks=(roles.RECORD_CHECK,),
     help="Generate or import a CA, and write a role that defines what may be issued. Then call `issue` "
     "for a private key with its certificate, or `sign` to sign a CSR.",
 )

@@ -29,6 +29,7 @@ from strongroom_node.engines.pki.x509.template import (
     list_country_warnings,
     list_unknown_usage_warnings,
     parse_key_usage,
+    require_known_usages,
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList
@@ -62,12 +63,14 @@ _CA_USAGES: Final = frozenset({"CertSign", "CRLSign"})
 
 
 def build_ca_role(request: Request) -> Role:
-    """Build a role that allows every name, because the operator who creates a CA chooses its name."""
+    """Build a role that allows every name, because the creator of a CA chooses its name. Raises BadRequest."""
+    if text := next(filter(_is_uri, request.get("excluded_uri_domains", ())), ""):
+        raise BadRequest(f'excluded_uri_domains takes domains, such as example.com: "{text[:200]}" excludes nothing')
     list_fields: dict[str, Any] = {
         name: tuple(request.get(name, ()))
         for name in (*_SUBJECT_FIELDS, "key_usage", "ext_key_usage", "ext_key_usage_oids")
     }
-    return Role(
+    role = Role(
         allow_any_name=True,
         allow_backdating=True,
         allowed_other_sans=("*",),
@@ -83,15 +86,19 @@ def build_ca_role(request: Request) -> Role:
         use_csr_sans=False,
         **list_fields,
     )
+    require_known_usages(role, is_ca=True)
+    return role
+
+
+def _is_uri(text: str) -> bool:
+    return "/" in text or ":" in text
 
 
 def list_ca_warnings(request: Request, role: Role, approved: ApprovedRequest) -> list[str]:
     """Return the warnings that every request for a CA certificate can cause."""
     uri_warnings = [
-        f'{field} takes domains, not URIs: "{text[:200]}" matches no name'
-        for field in ("permitted_uri_domains", "excluded_uri_domains")
-        for text in request.get(field, ())
-        if "/" in text or ":" in text
+        f'permitted_uri_domains takes domains, not URIs: "{text[:200]}" matches no name'
+        for text in filter(_is_uri, request.get("permitted_uri_domains", ()))
     ]
     return [*approved.warnings, *list_unknown_usage_warnings(role), *list_country_warnings(role), *uri_warnings[:1]]
 
@@ -124,13 +131,14 @@ def build_ca_template(
 ) -> tuple[CertificateTemplate, int | None]:
     """Build the contents of a CA certificate, and return its path length too. Raises BadRequest.
 
-    The subject, extensions and constraints of `csr` are copied.
+    The constraints of `csr` always apply. With `use_csr_values`, its subject and extensions are copied too.
     A thousand name constraints take 15 ms, so call this in a thread.
     """
-    template = build_leaf_template(role, approved, urls, csr)
+    verbatim_csr = csr if request.get("use_csr_values", False) else None
+    template = build_leaf_template(role, approved, urls, verbatim_csr)
     path_length = choose_path_length(request, issuer_path_length, csr)
     add_basic_constraints(template.extensions, BasicConstraints(is_ca=True, path_length=path_length))
-    csr_usages = (None if csr is None else decode_key_usage(csr.extensions)) or frozenset()
+    csr_usages = (None if verbatim_csr is None else decode_key_usage(verbatim_csr.extensions)) or frozenset()
     if "CertSign" not in csr_usages:
         add_key_usage(template.extensions, (csr_usages or parse_key_usage(role.key_usage)) | _CA_USAGES)
     _add_name_constraints(template.extensions, request, csr)

@@ -69,6 +69,13 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_
 
     The value is not stored in `key_bits`, because nodes that run an older version would enforce it.
     """
+    allow_not_after_beyond_max_ttl: bool = False
+
+    @property
+    def is_not_after_limited_by_max_ttl(self) -> bool:
+        """Return whether `max_ttl` limits a request's `not_after`, and no stricter setting does."""
+        has_stricter_limit = self.not_after or self.not_after_bound in {"forbid", "ttl-limited"}
+        return bool(self.max_ttl) and not (has_stricter_limit or self.allow_not_after_beyond_max_ttl)
 
 
 class CertificateURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -41,7 +41,7 @@ from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints
 from strongroom_node.engines.pki.x509.keypair import KeySpec
-from strongroom_node.engines.pki.x509.template import ApprovedRequest, list_unknown_usage_warnings
+from strongroom_node.engines.pki.x509.template import ApprovedRequest, list_unknown_usage_warnings, require_known_usages
 from strongroom_node.engines.pki.x509.validity import RuleViolation, format_timestamp
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, StringList, Text
@@ -100,6 +100,7 @@ async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
     """Sign a CSR with its own subject and extensions. A caller with access to this path can get any name."""
     name = await _select_verbatim_role(engine, request)
     role = build_verbatim_role(request, engine.get_role(name) if name else Role())
+    require_known_usages(role)
     csr = await load_csr(engine, request.get("csr", ""))
     response = await _issue_certificate(engine, request, role, csr, is_verbatim=True)
     _warn_of_overridden_fields(request, role, response)
@@ -144,6 +145,7 @@ def build_verbatim_role(request: Request, role: Role) -> Role:
     return Role(
         allow_any_name=True,
         allow_backdating=role.allow_backdating and role.not_before_bound == "permit",
+        allow_not_after_beyond_max_ttl=role.allow_not_after_beyond_max_ttl,
         allowed_other_sans=("*",),
         allowed_serial_numbers=("*",),
         allowed_uri_sans=("*",),

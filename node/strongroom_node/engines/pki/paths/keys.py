@@ -31,7 +31,7 @@ from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.keypair import KeySpec
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, Int, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response, listing
@@ -41,6 +41,9 @@ _MESSAGE_LIMIT_WARNING: Final = (
     "The HSM or KMS must receive each whole CRL to sign it with this type of key, and may limit its size. AWS KMS "
     "signs at most 4096 bytes, or about 100 revoked certificates. Beyond the limit, the CRL is no longer updated, "
     "and expires. Prefer an RSA or ECDSA key."
+)
+MANAGED_KEY_FIELDS: Final = dict.fromkeys(
+    ("managed_key_id", "managed_key_name"), Unsupported("use `kms` with external_key_ref for a key in an HSM or KMS")
 )
 _UNUSED_FIELDS_BY_KEY_SOURCE: Final = {
     "existing": ("key_type", "key_bits", "key_name"),
@@ -234,10 +237,7 @@ KEY_FIELDS: Final[dict[str, Field]] = {
         "For `kms`: the key in an HSM or KMS, as `CONFIG:KEY` (see sys/external-keys).",
         alias_of=("managed_key_name", "managed_key_id"),
     ),
-    **dict.fromkeys(
-        ("managed_key_id", "managed_key_name"),
-        Ignored("Managed keys are not supported; use `kms` with external_key_ref."),
-    ),
+    **MANAGED_KEY_FIELDS,
 }
 
 PATHS = (

@@ -13,13 +13,19 @@ from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import parse_other_san
 from strongroom_node.engines.pki.x509.keypair import HASHES, parse_key_spec, validate_hash_bits
 from strongroom_node.engines.pki.x509.policies import PolicyListField, parse_oid, parse_policy
-from strongroom_node.engines.pki.x509.template import ENCRYPTION_USAGES, list_country_warnings, parse_key_usage
+from strongroom_node.engines.pki.x509.template import (
+    ENCRYPTION_USAGES,
+    list_country_warnings,
+    parse_key_usage,
+    require_known_usages,
+)
 from strongroom_node.engines.pki.x509.validity import (
     NOT_AFTER_BOUNDS,
     NOT_BEFORE_BOUNDS,
     IssuanceRejected,
     parse_timestamp,
 )
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
 from strongroom_node.sdk.internal._field_aliases import ConditionalAlias
@@ -68,7 +74,11 @@ def _apply_request(before: Role | None, request: Request) -> Role:
         changes["key_bits"] = request.get("key_bits", role.unused_key_bits or role.key_bits)
     if request.has("not_before_bound") and not request.has("allow_backdating"):
         changes["allow_backdating"] = request.fields["not_before_bound"] == "permit"
-    return validate_role(apply_request_fields(role, request, **changes))
+    if request.has("not_after_bound") and not request.has("allow_not_after_beyond_max_ttl"):
+        changes["allow_not_after_beyond_max_ttl"] = request.fields["not_after_bound"] == "permit"
+    role = validate_role(apply_request_fields(role, request, **changes))
+    require_known_usages(role)
+    return role
 
 
 def _may_imply_backdating(data: Mapping[str, Any]) -> bool:
@@ -216,6 +226,10 @@ _FIELDS: Final[dict[str, Field]] = {
         default="permit",
         ignores_null=True,
     ),
+    "allow_not_after_beyond_max_ttl": Bool(
+        "Whether a request's `not_after` may exceed the role's `max_ttl`. "
+        "Writing `not_after_bound=permit` enables this."
+    ),
     # --- keys and usages
     "key_type": Text(
         "Key type: rsa, ec, ed25519, mldsa, or any to accept every type in CSRs.",
@@ -249,6 +263,8 @@ _FIELDS: Final[dict[str, Field]] = {
         "Whether to skip storing certificates. This is faster, but revocation then needs the certificate itself."
     ),
 }
+
+RECORD_CHECK: Final = RecordCheck("roles/", ROLES, lambda role, _mount: require_known_usages(role))
 
 _LIST_PATH, _ITEM_PATH = ROLES.paths(
     "roles/{name}",

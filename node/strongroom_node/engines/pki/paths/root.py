@@ -3,7 +3,6 @@
 from typing import Any, Final
 
 from cryptography import x509
-from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
@@ -33,6 +32,7 @@ from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_
 from strongroom_node.engines.pki.paths.form_sections import FORM_SECTIONS
 from strongroom_node.engines.pki.paths.keys import (
     KEY_FIELDS,
+    MANAGED_KEY_FIELDS,
     create_ca_key,
     list_message_limit_warnings,
     list_unused_key_field_warnings,
@@ -196,11 +196,6 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
         data={"csr": strip_pem_armor(text) if output_format == "der" else csr_text, "key_id": key_id, **data}
     )
     response.warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request, key)]
-    if ExtensionOID.NAME_CONSTRAINTS in template.extensions or request.get("max_path_length", -1) >= 0:
-        response.warn(
-            "The constraints in the CSR are not applied automatically: sign it with use_csr_values=true, "
-            "or set them again in the signing request."
-        )
     if engine.get_mount_urls().lacks_aia_urls:
         response.warn(
             f"{NO_AIA_WARNING} Since this certificate is an intermediate, it might be useful to regenerate this "
@@ -223,8 +218,7 @@ _NEW_KEY_FIELDS: Final[dict[str, Field]] = {
     "key_ref": Text(
         "Existing key to use: `default`, its ID or its name.", default="default", values_from="keys", label="Key"
     ),
-    "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
-    "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
+    **MANAGED_KEY_FIELDS,
 }
 _ROOT_FIELDS: Final[dict[str, Field]] = {
     **_NEW_KEY_FIELDS,

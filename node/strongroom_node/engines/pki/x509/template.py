@@ -31,6 +31,8 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.memo import memoize
 
 _USAGES: Final = {name.lower(): name for name in KEY_USAGES}
+_NO_USAGE: Final = frozenset({"", "[]", "none"})
+"""What users of the CLI write for an empty list of usages."""
 _EXTENDED_USAGES: Final = {
     "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
     "serverauth": ExtendedKeyUsageOID.SERVER_AUTH,
@@ -160,6 +162,20 @@ def list_unknown_usage_warnings(role: Role) -> list[str]:
         for name in getattr(role, field)
         if name.strip() and name.strip().lower() not in supported
     ]
+
+
+def require_known_usages(role: Role, *, is_ca: bool = False) -> None:
+    """Raise BadRequest if a usage extension would be omitted for its unknown names, which allows every usage."""
+    is_omitted = {
+        "key_usage": not is_ca and not parse_key_usage(role.key_usage),
+        "ext_key_usage": _build_extended_key_usage(role) is None,
+    }
+    for field, supported in (("key_usage", KEY_USAGES), ("ext_key_usage", _EXTENDED_USAGES)):
+        if is_omitted[field] and any(name.strip().lower() not in _NO_USAGE for name in getattr(role, field)):
+            raise BadRequest(
+                f"{field} has no known usage, so certificates would allow every usage: "
+                f"choose from {', '.join(supported)}, or leave it empty"
+            )
 
 
 def add_key_usage(extensions: Extensions, usages: Collection[str]) -> None:

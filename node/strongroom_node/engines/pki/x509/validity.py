@@ -153,6 +153,12 @@ def _choose_not_after(
             f"{format_timestamp(not_after)} that is beyond the TTL of {format_duration(ttl)}",
             "not_after_bound: the validity cannot exceed the role's ttl",
         )
+    if role.is_not_after_limited_by_max_ttl and not_after > now + role.max_ttl:
+        raise IssuanceRejected(
+            f"not_after {format_timestamp(not_after)} is beyond the role's max_ttl of {format_duration(role.max_ttl)}: "
+            "request an earlier time, or write a longer max_ttl or not_after_bound=permit to the role",
+            "max_ttl: it limits not_after, unless the role has allow_not_after_beyond_max_ttl",
+        )
     return not_after, () if requested.not_after else warnings
 
 

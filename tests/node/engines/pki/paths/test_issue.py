@@ -19,6 +19,7 @@ from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints
 from strongroom_node.engines.pki.x509.signer import CASigner
+from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.parsing.encoding import decode_base64
@@ -382,3 +383,22 @@ async def test_body_cannot_export_a_key_that_the_path_keeps_internal(kind):
         await node.request("update", "sys/mounts/pki", type="pki")
         assert "private_key" not in (await node.request("update", f"pki/{kind}/generate/internal", **fields)).data
         assert "private_key" in (await node.request("update", f"pki/{kind}/generate/exported", **fields)).data
+
+
+@pytest.mark.parametrize("prefix", ["", "issuer/default/"])
+@pytest.mark.parametrize("action", ["issue", "sign", "sign-verbatim"])
+async def test_not_after_beyond_the_roles_max_ttl_needs_an_explicit_permit(ca_mount, prefix, action):
+    await ca_mount.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "max_ttl": "1h"})
+    role = await ca_mount.body("read", "roles/r")
+    not_after = ca_mount.engine.now() + 3601
+    fields = {"common_name": "a.test", "csr": build_csr_pem(), "not_after": format_timestamp(not_after)}
+    await ca_mount.request("update", "roles/r", role)  # as the UI does
+    await expect_rejection(ca_mount, "not_after_bound=permit", f"{prefix}{action}/r", **fields)
+    await ca_mount.request("patch", "roles/r", {"not_after_bound": "permit"})
+    assert (await ca_mount.body("update", f"{prefix}{action}/r", fields))["expiration"] == not_after
+    await ca_mount.request("patch", "roles/r", {"not_after_bound": format_timestamp(not_after)})
+    await expect_rejection(ca_mount, "not_after_bound=permit", f"{prefix}{action}/r", **fields)
+
+
+async def test_sign_verbatim_rejects_usages_that_are_all_unknown(ca_mount):
+    await expect_rejection(ca_mount, "allow every usage", "sign-verbatim", csr=build_csr_pem(), key_usage="Other")

@@ -31,6 +31,7 @@ def format_offset(seconds):
         ({}, {"ttl": 5000_000}, {}, -30, 7200),
         ({}, {"not_after": format_offset(10**6)}, {}, -30, 10**6),
         ({"not_after": format_offset(50)}, {}, {}, -30, 50),
+        ({"not_after": format_offset(50), "max_ttl": 10}, {}, {}, -30, 50),
         ({}, {"not_before": format_offset(-500)}, {}, -30, 3600),
         ({}, {"not_before": format_offset(-10)}, {}, -10, 3600),
         ({"not_before_duration": 300}, {"not_before": format_offset(-500)}, {}, -300, 3600),
@@ -81,6 +82,8 @@ def test_capped_ttl_gives_a_warning():
         ({}, {"issuer_not_after": NOW + 100, "leaf_not_after_behavior": "always_enforce_err"}),
         ({"not_after_bound": format_offset(100)}, {}),
         ({"not_after_bound": "ttl-limited", "ttl": 500, "max_ttl": 100}, {}),
+        ({"ttl": 10, "max_ttl": 100}, {}),
+        ({"not_after_bound": format_offset(500), "max_ttl": 100}, {}),
     ],
 )
 def test_not_after_may_reach_its_bound_but_not_exceed_it_by_a_second(role, limits):

@@ -25,7 +25,8 @@ _ROLE: Final = Layout(
     ou=ou_list policy_identifiers postal_code province require_cn server_flag signature_bits street_address
     use_csr_common_name use_csr_sans use_pss serial_number_source""",
     durations="max_ttl=max_ttl_duration ttl=ttl_duration not_before_duration",
-    custom="allowed_ip_sans_cidr key_bits unused_key_bits not_before_bound allow_backdating",
+    custom="""allowed_ip_sans_cidr key_bits unused_key_bits not_before_bound allow_backdating
+    allow_not_after_beyond_max_ttl""",
 )
 
 
@@ -40,6 +41,8 @@ def convert_roles(mount: HandbackMount) -> None:
                 _check_for_vault(mount, item, role)
             if (role.allow_subdomains or role.allow_glob_domains) and not role.allow_any_name:
                 mount.handback.report_difference(engines.PKI_HOST_CASE, item)
+            if role.is_not_after_limited_by_max_ttl:
+                mount.handback.report_difference(engines.PKI_NOT_AFTER, item)
             item.put(f"role/{record.name}", rewrite_role_templates(mount.namespace, item, _encode_role(role)))
 
 

@@ -28,6 +28,8 @@ def convert_roles(mount: SourceMount) -> None:
             role = corrections.validate_struct(role, validate_role, tolerated=("not_after",))
             if role.allow_any_name or any(domain.endswith((".", "*")) for domain in role.allowed_domains):
                 corrections.report_difference(engines.PKI_TRAILING_DOT)
+            if role.is_not_after_limited_by_max_ttl:
+                corrections.report_difference(engines.PKI_NOT_AFTER)
             ROLES.put(item.tx, record.name, None, role)
     for record in mount.scan("cel/role/"):
         mount.omit(f"cel/roles/{record.name}", "CEL roles are not supported", record)
@@ -43,6 +45,7 @@ def _read_role(fields: JSONFields) -> Role:
         Role,
         allow_backdating=fields.text("not_before_bound") == "permit",  # only OpenBao accepts `not_before`
         allow_bare_domains=bool(fields.raw("allow_bare_domains", "allow_base_domain")),
+        allow_not_after_beyond_max_ttl=False,  # OpenBao stores `permit` even if nobody has chosen it
         allow_wildcard_certificates=is_true_or_absent(fields, "allow_wildcard_certificates"),
         allowed_domains=domains,
         allowed_ip_sans_cidr=tuple(map(_read_network, fields.objects("allowed_ip_sans_cidr"))),
