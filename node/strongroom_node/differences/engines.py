@@ -212,3 +212,88 @@ KUBERNETES_UNKNOWN_FIELD: Final = Difference(
     handback=MOUNT_OMITTED,
     is_tested=False,
 )
+PKI_NOT_AFTER: Final = Difference(
+    request="Request a certificate with a `not_after` beyond the role's own `max_ttl`",
+    strongroom="Rejected, without `not_after_bound=permit`",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=Effect(Action.REPORT, "a not_after beyond its max_ttl is rejected, unless you set not_after_bound=permit"),
+    handback=Effect(Action.REPORT, "{product} accepts a not_after beyond its max_ttl"),
+)
+PKI_CSR_CONSTRAINTS: Final = Difference(
+    request="Sign an intermediate whose CSR has name constraints or a path length, without `use_csr_values`",
+    strongroom="Constrained",
+    vault="Unconstrained",
+    openbao="Unconstrained",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+PKI_VOID_RESTRICTION: Final = Difference(
+    request="A `key_usage` or `ext_key_usage` that yields no known usage, or a URL in `excluded_uri_domains`",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+CREDENTIAL_RECIPIENT: Final = Difference(
+    request="Without `sudo`, write a configuration that sends a stored credential, or the node's, to a new address or "
+    "with weaker TLS",
+    strongroom="Rejected: [provide the credential](reference/engines/README.md#change-a-connections-address)",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+CERTIFICATES_WITHOUT_TLS: Final = Difference(
+    request="Write certificates or ineffective TLS options for a plaintext connection to a database, LDAP, Consul, "
+    "Nomad, the `kubernetes` engine's API or an external key's server",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+VOID_ROLE_RESTRICTION: Final = Difference(
+    request="A role with `{{user}}` for `{{name}}` in `revocation_statements`, `mfa_serial_number` without "
+    "`session_token`, or `azure_roles` or `azure_groups` beside `application_object_id`",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+VOID_FIELD: Final = Difference(
+    request="Set `managed_key_name` or `managed_key_id`, `ttl` or `max_ttl` in the `ldap` engine's `config`, or "
+    "`role_arn` or `service_account_email` in a cloud's configuration",
+    strongroom="Rejected",
+    vault="Accepted, without effect",
+    openbao="Accepted, without effect",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+KV_MISPLACED_CAS: Final = Difference(
+    request="Write to KV version 2 with a misspelled `options.cas`, or with a `cas` other than 0 instead of `options`",
+    strongroom="Rejected",
+    vault="Accepted, without check-and-set",
+    openbao="Accepted, without check-and-set",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+BATCH_ASSOCIATED_DATA: Final = Difference(
+    request="Encrypt a batch with `associated_data` beside `batch_input` or misspelled in an item, or create a key "
+    "with `context` beside it",
+    strongroom="Rejected",
+    vault="Accepted, without effect",
+    openbao="Accepted, without effect",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+EXISTING_KEY_TYPE: Final = Difference(
+    request="Create an existing transit key with another `type` or `key_size`, or newly as `derived` or convergent",
+    strongroom="Rejected",
+    vault="Accepted: the key stays unchanged",
+    openbao="Accepted: the key stays unchanged",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)

@@ -107,7 +107,7 @@ _GCP: Final = DestinationType(
         "replication_locations": StringList("Locations that store the secrets. Default: automatic.", max_items=64),
         "global_kms_key": Text("Cloud KMS key for automatic replication.", max_length=512),
         "locational_kms_keys": KeyValue("Cloud KMS key of each replication location.", max_items=64),
-        "service_account_email": Ignored(_NO_FEDERATION, default=""),
+        "service_account_email": Unsupported(_NO_FEDERATION, default=""),
         "kms_key_id": Unsupported("set global_kms_key", default=""),
         "replica_regions": Unsupported("set replication_locations and locational_kms_keys"),
         **_SHARED_FIELDS,

@@ -1,6 +1,12 @@
 """Probes of secrets engines."""
 
-from support.differences.probe import observe_post, probe
+from datetime import UTC, datetime, timedelta
+
+import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from support.differences.probe import describe_status, observe_post, probe
 from support.takeover.logins import log_in
 from support.takeover.servers import retry
 
@@ -121,3 +127,104 @@ def prepare_pki_body_issuer(source):
         return "Accepted"
 
     return observe
+
+
+@probe(engines.PKI_NOT_AFTER, "pki-late/roles")
+def prepare_pki_not_after(source):
+    prepare_pki(source, "pki-late", "shop.test", allow_any_name=True, max_ttl="2h")
+    not_after = (datetime.now(UTC) + timedelta(hours=50)).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return observe_post("pki-late/issue/a", common_name="shop.test", not_after=not_after)
+
+
+@probe(engines.PKI_CSR_CONSTRAINTS)
+def prepare_pki_csr_constraints(source):
+    prepare_pki(source, "pki-csr", "shop.test", allow_any_name=True)
+    builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string("CN=Shop"))
+    builder = builder.add_extension(x509.NameConstraints([x509.DNSName("shop.test")], None), critical=True)
+    csr = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+
+    def observe(server):
+        body = {"csr": csr.public_bytes(serialization.Encoding.PEM).decode(), "common_name": "Shop", "ttl": "1h"}
+        pem = server.post("pki-csr/root/sign-intermediate", **body)["data"]["certificate"]
+        oids = {extension.oid for extension in x509.load_pem_x509_certificate(pem.encode()).extensions}
+        return "Constrained" if x509.NameConstraints.oid in oids else "Unconstrained"
+
+    return observe
+
+
+def prepare_stored_write(source, mount, kind, path, **body):
+    """Return the observer of a write. If the source accepts it, a conversion must carry the object."""
+    source.post(f"sys/mounts/{mount}", type=kind)
+    write = observe_post(path.format(mount), **body)
+    is_stored = write(source) == "Accepted"
+
+    def observe(server):
+        assert not is_stored or server.status("GET", path.format(mount)) == 200
+        return write(server)
+
+    return observe
+
+
+@probe(engines.PKI_VOID_RESTRICTION)
+def prepare_pki_void_restriction(source):
+    return prepare_stored_write(source, "pki-usage", "pki", "{}/roles/a", key_usage="DigitalSignatur")
+
+
+POSTGRESQL = {"plugin_name": "postgresql-database-plugin", "username": "a", "password": "b", "verify_connection": False}
+URL = "postgresql://{{username}}:{{password}}@127.0.0.1"
+
+
+@probe(engines.CREDENTIAL_RECIPIENT)
+def prepare_credential_recipient(source):
+    path = "moved/config/a"
+    source.post("sys/mounts/moved", type="database")
+    source.post("sys/policies/acl/moved", policy=f'path "{path}" {{ capabilities = ["update"] }}')
+
+    def observe(server):
+        server.post(path, connection_url=f"{URL}:1/app", **POSTGRESQL)
+        client = server.with_token(server.post("auth/token/create", policies=["moved"])["auth"]["client_token"])
+        return describe_status(client.status("POST", path, connection_url=f"{URL}:2/app", verify_connection=False))
+
+    return observe
+
+
+@probe(engines.CERTIFICATES_WITHOUT_TLS)
+def prepare_certificates_without_tls(source):
+    body = {"connection_url": f"{URL}:1/app?sslmode=disable", "tls_ca": trustme.CA().cert_pem.bytes().decode()}
+    return prepare_stored_write(source, "plaintext", "database", "{}/config/a", **body, **POSTGRESQL)
+
+
+@probe(engines.VOID_ROLE_RESTRICTION)
+def prepare_void_role_restriction(source):
+    role = {"db_name": "a", "creation_statements": "SELECT 1", "revocation_statements": 'DROP ROLE "{{user}}"'}
+    return prepare_stored_write(source, "revoke-nobody", "database", "{}/roles/a", **role)
+
+
+@probe(engines.VOID_FIELD)
+def prepare_void_field(source):
+    return prepare_stored_write(source, "managed", "transit", "{}/keys/a", managed_key_name="hsm")
+
+
+@probe(engines.KV_MISPLACED_CAS)
+def prepare_kv_misplaced_cas(source):
+    source.post("sys/mounts/stray-cas", type="kv-v2")
+
+    def observe(server):
+        retry(lambda: server.post("stray-cas/data/a", data={"a": "1"}))
+        return describe_status(server.status("POST", "stray-cas/data/a", data={"a": "2"}, cas=99))
+
+    return observe
+
+
+@probe(engines.BATCH_ASSOCIATED_DATA)
+def prepare_batch_associated_data(source):
+    body = {"batch_input": [{"plaintext": "YQ=="}], "associated_data": "YQ=="}
+    source.post("sys/mounts/batch-aad", type="transit")
+    return observe_post("batch-aad/encrypt/a", **body)
+
+
+@probe(engines.EXISTING_KEY_TYPE)
+def prepare_existing_key_type(source):
+    source.post("sys/mounts/retyped", type="transit")
+    source.post("retyped/keys/a")
+    return observe_post("retyped/keys/a", type="ed25519")

@@ -15,6 +15,6 @@ ENGINE = EngineType(
     login_path="login/{username}",
     get_login_alias=login.resolve_login_alias,
     renew_login=login.renew,
-    record_checks=(RecordCheck("config", CONFIG, validate_token_uses),),
+    record_checks=(RecordCheck("config", CONFIG, validate_token_uses), config.RECORD_CHECK),
     help="The directory verifies passwords and provides groups. Policies are mapped to groups and users in this mount.",
 )

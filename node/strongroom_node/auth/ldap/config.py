@@ -5,12 +5,13 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.enterprise import NO_SCHEDULED_ROTATION, SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
 from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
-from strongroom_node.sdk.ldap._recipients import list_recipients
+from strongroom_node.sdk.ldap._tls import list_recipients, require_tls_for_certificates
 from strongroom_node.sdk.ldap.settings import FIELDS, check_group_filter, parse_settings
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
@@ -66,12 +67,22 @@ def _list_all_recipients(config: Config) -> list[Recipient]:
     ]
 
 
+def _build_checked_config(before: Config | None, request: Request) -> Config:
+    config = update_config(before, request)
+    require_tls_for_certificates(config.settings)
+    return config
+
+
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the directory."""
-    config = await CONFIG.update_from_request(engine, request, update_config)
+    config = await CONFIG.update_from_request(engine, request, _build_checked_config)
     warnings = (check_group_filter(config.settings), check_password_policy(engine.system, config.password_policy))
     return build_warning_response("; ".join(filter(None, warnings))) if any(warnings) else None
 
+
+RECORD_CHECK: Final = RecordCheck(
+    "config", CONFIG, lambda config, _mount: require_tls_for_certificates(config.settings)
+)
 
 PATHS = CONFIG.paths(
     "config",

@@ -17,6 +17,7 @@ ENGINE = EngineType(
     tasks=(root_rotation.TASK, static_roles.TASK),
     # A configured mount has one external system, AWS, whose name is "".
     list_external_systems=lambda engine: () if ROOT_CONFIG.get(engine.view) is None else ("",),
+    record_checks=(roles.RECORD_CHECK,),
     help="With the credentials in config/root, the engine creates an IAM user for each lease and deletes "
     "it when the lease expires, or requests temporary credentials from STS. A role selects the "
     "credential type and its permissions.",

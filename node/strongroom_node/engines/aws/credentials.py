@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.engines.aws.engine import ROLES, AWSSecretsEngine
-from strongroom_node.engines.aws.roles import IAM_USER, SESSION_TOKEN, describe_missing_setting
+from strongroom_node.engines.aws.roles import IAM_USER, describe_missing_setting
 from strongroom_node.engines.aws.sessions import create_session
 from strongroom_node.engines.aws.users import create_user
 from strongroom_node.sdk.errors import BadRequest
@@ -23,9 +23,8 @@ async def _issue_credentials(engine: AWSSecretsEngine, request: Request) -> Resp
     engine.system.get_health_tracker().require_reachable()
     create_credentials = create_user if role.credential_type == IAM_USER else create_session
     response = await create_credentials(engine, request, name, role)
-    for field, credential_type in (("iam_tags", IAM_USER), ("mfa_serial_number", SESSION_TOKEN)):
-        if getattr(role, field) and role.credential_type != credential_type:
-            response.warn(f"the role's {field} has no effect: it applies only to credential_type {credential_type}")
+    if role.iam_tags and role.credential_type != IAM_USER:
+        response.warn(f"the role's iam_tags has no effect: it applies only to credential_type {IAM_USER}")
     return response
 
 

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.aws.engine import ROLES, Role
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, KeyValue, StringList, Text, Unsupported
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
@@ -31,7 +32,7 @@ TYPES_BY_PARAMETER: Final = {
     "external_id": (ASSUMED_ROLE,),
     "session_tags": (ASSUMED_ROLE,),
 }
-"""The credential types that accept a parameter. Like Vault, any type accepts `iam_tags` and `mfa_serial_number`."""
+"""The credential types that accept a parameter. Like Vault, any type accepts `iam_tags`."""
 
 POLICY_CHARACTERS_MAX: Final = 128 << 10
 """Maximum length of `policy_document`; parsing a document of this length takes a few milliseconds.
@@ -65,6 +66,20 @@ def build_role(existing_role: Role | None, request: Request) -> Role:
             )
     _validate_role(role)
     return role
+
+
+def _build_checked_role(existing_role: Role | None, request: Request) -> Role:
+    role = build_role(existing_role, request)
+    _require_mfa_to_apply(role)
+    return role
+
+
+def _require_mfa_to_apply(role: Role) -> None:
+    if role.mfa_serial_number and role.credential_type != SESSION_TOKEN:
+        raise BadRequest(
+            f"mfa_serial_number applies only to credential_type {SESSION_TOKEN}, so this role would issue "
+            "credentials without a code: change the type, or clear mfa_serial_number"
+        )
 
 
 def _validate_role(role: Role) -> None:
@@ -109,6 +124,8 @@ def describe_missing_setting(role: Role) -> str:
     return ""
 
 
+RECORD_CHECK: Final = RecordCheck("roles/", ROLES, lambda role, _mount: _require_mfa_to_apply(role))
+
 PATHS = ROLES.paths(
     "roles/{name}",
     fields={
@@ -133,7 +150,7 @@ PATHS = ROLES.paths(
         "policy": Unsupported("deprecated since Vault 0.11; use policy_document", deprecated=True),
         "arn": Unsupported("deprecated since Vault 0.11; use role_arns or policy_arns", deprecated=True),
     },
-    build_record=build_role,
+    build_record=_build_checked_role,
     describe=msgspec.structs.asdict,
     help="Manage roles.",
     list_help="List roles.",

@@ -15,6 +15,7 @@ ENGINE = EngineType(
     # A configured mount has one connection, whose name is empty.
     list_external_systems=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
     tear_down=roles.tear_down,
+    record_checks=(roles.RECORD_CHECK,),
     help="For each lease, the engine creates a service principal with a role's Azure roles and groups, "
     "or adds a password to an existing application.",
 )

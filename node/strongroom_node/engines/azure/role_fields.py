@@ -70,6 +70,8 @@ def describe_role(role: Role) -> dict[str, Any]:
 def update_role(before: Role, request: Request) -> Role:
     """Apply the request's fields, without resolving names in Azure. Raises BadRequest."""
     changes: dict[str, Any] = {"tags": tuple(sorted(set(request.get("tags", before.tags)) - {""}))}
+    if request.get("application_object_id") and not before.persist_app:
+        changes |= {"azure_roles": (), "azure_groups": ()}  # Terraform omits them when it switches to an application
     if request.has("azure_roles"):
         changes["azure_roles"] = _parse_list(request.get("azure_roles"), AzureRoleGrant, "roles")
     if request.has("azure_groups"):

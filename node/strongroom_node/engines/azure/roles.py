@@ -7,7 +7,7 @@ cluster that was migrated from Vault has not been activated.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -15,8 +15,9 @@ from strongroom_node.engines.azure import applications, cleanup
 from strongroom_node.engines.azure.engine import APPLICATIONS, CONFIG, ROLES, Application, AzureSecretsEngine, Role
 from strongroom_node.engines.azure.lookups import resolve_role
 from strongroom_node.engines.azure.role_fields import FIELDS, describe_role, update_role
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.connections import OPERATION_CREATE
-from strongroom_node.sdk.errors import RequestError, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, RequestError, UpstreamFailed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.rotation import root as root_rotation
@@ -30,6 +31,7 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
     async with engine.get_role_lock(name):
         before = ROLES.get(engine.view, name)
         role = update_role(before or Role(), request)
+        _require_grants_to_apply(role)
         if role.persist_app:
             engine.system.require_no_takeover_hold()
         client, subscription_id = (
@@ -48,12 +50,20 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
         await tx.commit()
         if application is not None:
             return await _try_cleanup(engine, application.name, "previous role assignments and group memberships")
-    if role.application_object_id and (role.azure_roles or role.azure_groups or role.tags or role.sign_in_audience):
-        unused = "azure_roles, azure_groups, tags and sign_in_audience"
+    if role.application_object_id and (role.tags or role.sign_in_audience):
+        unused = "tags and sign_in_audience"
         return Response(
             warnings=[f"{unused} have no effect when application_object_id refers to an existing application"]
         )
     return None
+
+
+def _require_grants_to_apply(role: Role) -> None:
+    if role.application_object_id and not role.persist_app and (role.azure_roles or role.azure_groups):
+        raise BadRequest(
+            "azure_roles and azure_groups cannot limit the credentials of an existing application, which have all of "
+            "its permissions: clear them, or clear application_object_id"
+        )
 
 
 async def _provision_application(engine: AzureSecretsEngine, name: str, before: Role | None, role: Role) -> Application:
@@ -144,6 +154,8 @@ async def _try_cleanup(engine: AzureSecretsEngine, name: str, subject: str) -> R
         )
     return None
 
+
+RECORD_CHECK: Final = RecordCheck("roles/", ROLES, lambda role, _mount: _require_grants_to_apply(role))
 
 PATHS = ROLES.paths(
     "roles/{name}",

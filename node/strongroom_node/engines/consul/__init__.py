@@ -11,6 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
     list_external_systems=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
+    record_checks=(config.RECORD_CHECK,),
     help="With the token in config/access, the engine creates a Consul token with a role's policies, roles and "
     "identities for each lease, and deletes it when the lease expires.",
 )

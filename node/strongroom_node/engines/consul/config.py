@@ -14,8 +14,10 @@ from strongroom_node.engines.consul.engine import (
     ConsulEngine,
     describe_failure,
 )
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebRequestFailed, apply_request_fields
 from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
 
 FIELDS: Final = {
     "address": Text("Address of a Consul agent, as host:port or unix://PATH.", required=True, common=True),
@@ -50,9 +52,12 @@ def _list_warnings(config: Config, before: Config | None) -> list[str]:
         if before is not None and before.has_certificates and _is_tls_valid(before):
             raise BadRequest(f"{INVALID_TLS_MESSAGE}; the stored certificates are valid, and were not replaced")
         return [f"{INVALID_TLS_MESSAGE}; connections with https will fail"]
-    if config.ca_cert and not is_https(config.base_url):
-        return ["ca_cert has no effect without scheme=https, and the connection is not encrypted"]
     return []
+
+
+def _require_tls_for_certificates(config: Config) -> None:
+    if not is_https(config.base_url) and not config.address.startswith(UNIX_PREFIX):  # a socket stays on the node
+        reject_certificates_without_tls("set scheme=https", ca_cert=config.ca_cert, client_cert=config.client_cert)
 
 
 def _is_tls_valid(config: Config) -> bool:
@@ -70,6 +75,7 @@ def _build_recipient(config: Config) -> Recipient:
 async def _write_config(engine: ConsulEngine, request: Request) -> Response | None:
     """Store the configuration. The stored token is reused only for the same address, so it is never sent elsewhere."""
     config, before = parse_config(request), ACCESS_CONFIG.get(engine.view)
+    _require_tls_for_certificates(config)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.address.startswith(UNIX_PREFIX):
         engine.system.require_host_identity("set a TCP address")
@@ -94,6 +100,10 @@ async def _bootstrap(engine: ConsulEngine, config: Config) -> str:
     reason = describe_failure(response, config) if response.status in {401, 403, 500} else f"status {response.status}"
     raise BadRequest(f"token not provided and failed to bootstrap ACLs: {reason}")
 
+
+RECORD_CHECK: Final = RecordCheck(
+    "config/access", ACCESS_CONFIG, lambda config, _mount: _require_tls_for_certificates(config)
+)
 
 PATHS = ACCESS_CONFIG.paths(
     "config/access",

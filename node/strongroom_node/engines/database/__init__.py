@@ -15,6 +15,7 @@ ENGINE = EngineType(
     list_external_systems=lambda engine: CONFIGS.names(engine.view),
     periodic=DatabaseEngine.close_idle_sessions,
     periodic_during_takeover_hold=DatabaseEngine.close_idle_sessions,
+    record_checks=(connections.RECORD_CHECK, roles.RECORD_CHECK),
     help="Applications request a database user and password instead of storing one. The user is deleted "
     "when its lease expires. Static roles rotate the passwords of existing users.",
 )

@@ -28,7 +28,9 @@ from strongroom_node.engines.database.records import CONFIGS, DELETED_CONFIGS, U
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.root import ROTATE_AFTER_READ_SECONDS, ROTATION_TASK
 from strongroom_node.engines.database.statements import Dialect, StatementsField, parse_statements
+from strongroom_node.engines.database.tls_checks import reject_redis_tls_fields, require_tls_settings_to_apply
 from strongroom_node.engines.database.usernames import generate_username
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
@@ -255,6 +257,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         raise BadRequest(engine.view.explain_format_wait(plugin_name, MONGODB_FORMAT))
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_percent_decode = update_connection(before, request), True
+    require_tls_settings_to_apply(config)
+    reject_redis_tls_fields(request, config)
     RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())
     database = engine.create_database_client(name, config)
     if config.verify_connection:
@@ -339,8 +343,6 @@ def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -
         ("tls_server_name", "tls_skip_verify") if config.plugin_name == registry.MONGODB else ("write_concern",)
     )
     warnings += [f"{config.plugin_name} ignores {name}" for name in inapplicable_fields if request.get(name)]
-    if config.host and config.ca_cert and not config.tls:
-        warnings.append("ca_cert has no effect without tls=true, and the connection is not encrypted")
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
     return warnings
@@ -420,6 +422,8 @@ async def _reset_plugin_connections(engine: DatabaseEngine, request: Request) ->
         await send_events_outside_transaction(engine, plugin_name, "reload")
     return Response(data={"connections": names, "count": len(names)})
 
+
+RECORD_CHECK: Final = RecordCheck("config/", CONFIGS, lambda config, _mount: require_tls_settings_to_apply(config))
 
 PATHS = (
     *CONFIGS.paths(

@@ -14,12 +14,15 @@ from strongroom_node.engines.database.records import CONFIGS, CREDENTIAL_TYPES, 
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.statements import (
     MYSQL,
+    PLACEHOLDERS,
+    PLAIN_TEXT,
     POSTGRESQL,
     Dialect,
     StatementInvalid,
     StatementsField,
     parse_statements,
 )
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.errors import BadRequest, format_multierror
 from strongroom_node.sdk.fields import Duration, KeyValue, Text
 from strongroom_node.sdk.parsing.globs import matches_any
@@ -27,6 +30,7 @@ from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response
+from strongroom_node.spelling import find_intended_name
 
 STATEMENT_FIELDS: Final = ("creation_statements", "revocation_statements", "renew_statements", "rollback_statements")
 
@@ -130,8 +134,21 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
     return None
 
 
+def _reject_misspelled_username(role: Role) -> None:
+    """Raise BadRequest for a revocation such as `DROP ROLE IF EXISTS "{{user}}"`, which succeeds and drops nobody."""
+    statements = parse_statements(role.revocation_statements, PLAIN_TEXT)
+    names = {placeholder.name for statement in statements for placeholder in statement.placeholders}
+    for name in sorted(names.difference(PLACEHOLDERS)):
+        if find_intended_name(name, ("name", "user", "username")):
+            raise BadRequest(
+                f"revocation_statements has the unknown placeholder {{{{{name}}}}}, "
+                "so the user would outlive its lease: did you mean {{name}}?"
+            )
+
+
 def _validate_and_list_warnings(name: str, role: Role, config: Config | None) -> list[str]:
-    """Return warnings about a role. Raises StatementInvalid if its connection's database cannot parse a statement."""
+    """Return warnings about a role. Raises BadRequest if a statement cannot be parsed, or would revoke nobody."""
+    _reject_misspelled_username(role)
 
     def check_fields(dialect: Dialect) -> list[str]:
         return [
@@ -156,6 +173,8 @@ def _validate_and_list_warnings(name: str, role: Role, config: Config | None) ->
             return [missing_connection_warning, *check_fields(dialect)]
     return [missing_connection_warning]
 
+
+RECORD_CHECK: Final = RecordCheck("roles/", ROLES, lambda role, _mount: _reject_misspelled_username(role))
 
 PATHS = ROLES.paths(
     "roles/{name}",

@@ -12,6 +12,7 @@ ENGINE = EngineType(
     secrets=(credentials.TOKEN,),
     # The external systems that `sys/connections` reports. A configured mount has one, whose name is "".
     list_external_systems=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
+    record_checks=(config.RECORD_CHECK,),
     help="The engine issues tokens of an existing service account, or creates an account with a role's permissions "
     "for each lease and deletes it when the lease expires.",
 )

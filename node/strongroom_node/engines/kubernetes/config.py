@@ -4,10 +4,13 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.engines.kubernetes.engine import CONFIG, Config, KubernetesSecretsEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.kubernetes._pod import SERVICE_HOST, read_pod_ca
 from strongroom_node.sdk.kubernetes.client import build_base_url
 from strongroom_node.sdk.path import Path
@@ -55,9 +58,20 @@ def _build_recipient(config: Config) -> Recipient:
     return Recipient.from_url(url, config.kubernetes_ca_cert or default_ca)
 
 
+def _build_checked_config(before: Config | None, request: Request) -> Config:
+    config = update_config(before, request)
+    _require_tls_for_ca(config)
+    return config
+
+
+def _require_tls_for_ca(config: Config) -> None:
+    if not is_https(build_base_url(config.kubernetes_host or SERVICE_HOST)):
+        reject_certificates_without_tls("use https in kubernetes_host", kubernetes_ca_cert=config.kubernetes_ca_cert)
+
+
 async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the API."""
-    await CONFIG.update_from_request(engine, request, update_config)
+    await CONFIG.update_from_request(engine, request, _build_checked_config)
     await engine.system.retry_revocations()
     return None
 
@@ -66,6 +80,8 @@ async def _check_environment(engine: KubernetesSecretsEngine, _request: Request)
     engine.find_pod_host()
     return Response(status=204)
 
+
+RECORD_CHECK: Final = RecordCheck("config", CONFIG, lambda config, _mount: _require_tls_for_ca(config))
 
 PATHS = (
     *CONFIG.paths(

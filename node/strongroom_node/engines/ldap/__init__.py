@@ -22,6 +22,7 @@ ENGINE = EngineType(
     secrets=(credentials.ACCOUNT, check_outs.CHECK_OUT),
     tasks=(root.ROTATE, static_roles.ROTATE, library.ROTATE),
     list_external_systems=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
+    record_checks=(config.RECORD_CHECK,),
     help="Using the bind account in config, the engine creates an entry from LDIF for each lease, rotates the "
     "passwords of static roles, and lets callers check out the service accounts of library sets.",
 )

@@ -16,12 +16,13 @@ from strongroom_node.engines.ldap.engine import (
     is_bind_accepted,
 )
 from strongroom_node.engines.ldap.records import CONFIG, Config
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.internal._recipients import require_sudo_for_new_recipients
 from strongroom_node.sdk.ldap import settings
-from strongroom_node.sdk.ldap._recipients import list_recipients
+from strongroom_node.sdk.ldap._tls import list_recipients, require_tls_for_certificates
 from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.password_policies import check_password_policy
@@ -100,7 +101,10 @@ _COMPATIBILITY_FIELDS: Final[dict[str, Field]] = {
         for name in (*settings.FIELDS, "enable_samaccountname_login")
         if name not in _SETTINGS_FIELDS
     },
-    **{name: Ignored("set the TTLs on a role, a library set or the mount.", default=0) for name in ("ttl", "max_ttl")},
+    **{
+        name: Unsupported("set the TTLs on a role, a library set or the mount", default=0)
+        for name in ("ttl", "max_ttl")
+    },
     "rotation_policy": Unsupported("use rotation_period or rotation_schedule"),
     "self_managed": Unsupported(
         "self-managed rotation is not supported; set binddn to an account that can change other accounts' passwords"
@@ -217,6 +221,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     async with root.SCHEDULER.get_lock(engine, root.TASK_NAME):
         before = CONFIG.get(engine.view)
         config, warning = update_config(before, request, now), ""
+        require_tls_for_certificates(config.settings)
         if before is not None:
             _protect_stored_passwords(request, before, config)
             try:
@@ -240,6 +245,10 @@ async def _delete(engine: LDAPSecretsEngine, _request: Request) -> Response | No
     await root.SCHEDULER.replace_existing(engine, root.TASK_NAME, None)
     return None
 
+
+RECORD_CHECK: Final = RecordCheck(
+    "config", CONFIG, lambda config, _mount: require_tls_for_certificates(config.settings)
+)
 
 PATHS = CONFIG.paths(
     "config",

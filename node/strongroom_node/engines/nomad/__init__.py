@@ -13,6 +13,7 @@ ENGINE = EngineType(
     tasks=(credentials.DELETE_AGAIN,),
     # The names of the configured external systems. A mount has at most one Nomad cluster, whose name is "".
     list_external_systems=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
+    record_checks=(config.RECORD_CHECK,),
     help="With the management token in config/access, the engine creates a Nomad token with a role's policies for "
     "each lease, and deletes it when the lease expires.",
 )

@@ -15,6 +15,7 @@ from strongroom_node.engines.nomad.engine import (
     decode_response,
     describe_failure,
 )
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.api import (
     BadRequest,
     Duration,
@@ -27,6 +28,7 @@ from strongroom_node.sdk.api import (
     parse_base_url,
 )
 from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
 
 REQUIRED_STORAGE_FORMAT: Final = 4
 """The format that all nodes must support. An older node lacks this engine, and could not revoke its leases."""
@@ -82,13 +84,16 @@ def _list_warnings(config: Config, before: Config | None) -> list[str]:
         if before is not None and before.has_certificates and _is_tls_valid(before):
             raise BadRequest(f"{INVALID_TLS_MESSAGE}; the stored certificates are valid, and were not replaced")
         warnings.append(f"{INVALID_TLS_MESSAGE}; connections with https will fail")
-    elif config.has_certificates and not is_https(parse_base_url(config.address)):
-        warnings.append("certificates have no effect without an https address, and the connection is not encrypted")
     if 0 < config.max_token_name_length < NAME_BYTES_MIN:
         warnings.append(
             f"max_token_name_length is too small to keep token names unique; {NAME_BYTES_MIN} is used instead"
         )
     return warnings
+
+
+def _require_tls_for_certificates(config: Config) -> None:
+    if not is_https(parse_base_url(config.address)):
+        reject_certificates_without_tls("use an https address", ca_cert=config.ca_cert, client_cert=config.client_cert)
 
 
 def _is_tls_valid(config: Config) -> bool:
@@ -104,6 +109,7 @@ async def _write_config(engine: NomadEngine, request: Request) -> Response | Non
         raise BadRequest(engine.view.explain_format_wait("the nomad engine", REQUIRED_STORAGE_FORMAT))
     before = ACCESS_CONFIG.get(engine.view)
     config = update_config(before, request)
+    _require_tls_for_certificates(config)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.token:
         await ACCESS_CONFIG.update_from_request(engine, request, update_config)
@@ -128,6 +134,10 @@ async def _bootstrap(engine: NomadEngine, config: Config) -> str:
 def _describe_config(config: Config) -> dict[str, Any]:
     return {name: getattr(config, name) for name in ("address", "max_token_name_length", "ca_cert", "client_cert")}
 
+
+RECORD_CHECK: Final = RecordCheck(
+    "config/access", ACCESS_CONFIG, lambda config, _mount: _require_tls_for_certificates(config)
+)
 
 PATHS = (
     *ACCESS_CONFIG.paths(

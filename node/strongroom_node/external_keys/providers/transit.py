@@ -24,8 +24,10 @@ from strongroom_node.sdk.errors import (
 )
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Bool, Int, Text
+from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
+from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.web import WebClient, parse_base_url
 from strongroom_node.seals.transit.client import (
     TransitClient,
@@ -212,6 +214,12 @@ def _build_tls_context(settings: Settings) -> ssl.SSLContext:
     return context
 
 
+def _require_tls_for_certificates(_request: Request, _before: Settings, after: Settings) -> None:
+    if str(after.get("address")).lower().startswith("http://"):
+        certificates = {name: str(after.get(name)) for name in ("tls_ca_cert_bytes", "tls_client_cert_bytes")}
+        reject_certificates_without_tls("use an https address", **certificates)
+
+
 PROVIDER: Final = Provider(
     config_fields={
         "address": Text("URL of the server.", default="https://127.0.0.1:8200"),
@@ -230,4 +238,5 @@ PROVIDER: Final = Provider(
         "disable_prehashing": Bool("Send whole messages instead of digests.", default=False),
     },
     create_client=TransitKeyClient,
+    check_write=_require_tls_for_certificates,
 )

@@ -1,6 +1,7 @@
-"""The LDAP servers that receive `bindpass`, and how TLS protects it. See `sdk/internal/_recipients.py`."""
+"""How TLS protects the passwords that LDAP servers receive."""
 
 from strongroom_node.sdk.internal._recipients import Protection, Recipient
+from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.ldap.settings import Settings
 
 
@@ -15,3 +16,13 @@ def list_recipients(settings: Settings) -> list[Recipient]:
         )
         for address in settings.addresses()
     ]
+
+
+def require_tls_for_certificates(settings: Settings) -> None:
+    """Raise BadRequest if the settings have certificates, but no server uses TLS."""
+    if all(recipient.protection is Protection.PLAINTEXT for recipient in list_recipients(settings)):
+        reject_certificates_without_tls(
+            "use ldaps:// in url or set starttls=true",
+            certificate=settings.certificate,
+            client_tls_cert=settings.client_tls_cert,
+        )

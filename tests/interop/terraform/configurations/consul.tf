@@ -7,9 +7,9 @@ resource "vault_consul_secret_backend" "this" {
   address                   = var.unused_address
   scheme                    = var.changed ? "https" : "http"
   token                     = "4240861b-ce3d-8530-115a-521ff070dd29"
-  ca_cert                   = var.pem.ca
-  client_cert               = var.pem.client
-  client_key                = var.pem.client_key
+  ca_cert                   = var.changed ? var.pem.ca : null
+  client_cert               = var.changed ? var.pem.client : null
+  client_key                = var.changed ? var.pem.client_key : null
   default_lease_ttl_seconds = 3600
 }
 

@@ -68,11 +68,15 @@ async def test_invalid_role_is_rejected_with_its_reason(mount, azure):
         ({**existing, "persist_app": True}, "application_object_id must be empty"),
         ({**existing, "ttl": 2, "explicit_max_ttl": 1}, "ttl cannot be greater than explicit_max_ttl"),
         ({**existing, "sign_in_audience": "All"}, "Valid values are: AzureADMyOrg"),
+        ({**existing, "roles": ["Reader"]}, "cannot limit the credentials"),
+        ({**existing, "groups": ["ops"]}, "cannot limit the credentials"),
         ({**existing, "tags": "a b"}, "must not contain spaces"),
     ):
         with pytest.raises(BadRequest, match=message):
             await mount.write_role(**fields)
-    assert "have no effect" in (await mount.write_role(["Reader"], **existing)).warnings[0]
+    await mount.write_role(["Reader"], ["ops"])
+    assert "have no effect" in (await mount.write_role(tags="a", **existing)).warnings[0]
+    assert not (await mount.node.request("read", "azure/roles/app")).data["azure_roles"]
 
 
 @pytest.mark.integration

@@ -254,7 +254,7 @@ async def test_outage_is_reported_and_delays_revocation(node, cluster, namespace
 async def test_revocation_with_wrong_settings_is_not_reported_as_complete(node, config):
     lease = {"lease_id": (await node.request("update", "k8s/creds/app")).secret.lease_id, "sync": True}
     with running_fake() as other:
-        for change in ({"service_account_jwt": "wrong"}, {"kubernetes_host": other.address}):
+        for change in ({"service_account_jwt": "wrong"}, {"kubernetes_host": other.address, "kubernetes_ca_cert": ""}):
             await node.request("update", "k8s/config", **config | change)
             assert isinstance(await node.expect_error("update", "sys/leases/revoke", **lease), SystemRejected)
 
@@ -280,9 +280,14 @@ async def test_node_in_a_pod_uses_the_in_cluster_configuration(node, cluster, co
 @pytest.mark.guarantee(label="G55")
 async def test_the_stored_token_is_not_sent_to_another_host(node, config):
     for host in ("127.0.0.1:1", config["kubernetes_host"].replace("https:", "http:"), ""):
-        await node.request("update", "k8s/config", kubernetes_host=host)
+        await node.request("update", "k8s/config", kubernetes_host=host, kubernetes_ca_cert="")
         assert "write service_account_jwt again" in str(await node.expect_error("update", "k8s/creds/app"))
-    await node.request("update", "k8s/config", kubernetes_host=config["kubernetes_host"] + "/")
+    await node.request(
+        "update",
+        "k8s/config",
+        kubernetes_host=config["kubernetes_host"] + "/",
+        kubernetes_ca_cert=config["kubernetes_ca_cert"],
+    )
     assert (await node.request("update", "k8s/creds/app")).data["service_account_token"]
 
 

@@ -122,12 +122,12 @@ async def test_url_change_is_rejected_while_the_rotated_password_is_valid_and_th
     await node.request("update", "ldap/rotate-root")
     await node.request("update", "ldap/config", **tree.config)
     assert "rotated password is still valid" in str(
-        await node.expect_error("update", "ldap/config", url=tree.slapd.url, bindpass="vault-pw")
+        await node.expect_error("update", "ldap/config", url=tree.slapd.url, starttls=True, bindpass="vault-pw")
     )
     rotated = domain.get_password("vault")
     domain.reset("vault", "Reset")
     domain.reset("vault", "Reset")
-    await node.request("update", "ldap/config", url=tree.slapd.url, bindpass="Reset")
+    await node.request("update", "ldap/config", url=tree.slapd.url, starttls=True, bindpass="Reset")
     domain.passwords[tree.dn("vault")] = [MANAGER_PASSWORD, rotated]
     assert "rejected the bind" in str(await node.expect_error("update", "ldap/rotate-root"))
 
@@ -144,7 +144,7 @@ async def test_rotated_password_survives_config_writes_after_binddn_is_rewritten
         await write_role(node)
     else:
         assert "rotated password is still valid" in str(
-            await node.expect_error("update", "ldap/config", **config | {"url": tree.slapd.url})
+            await node.expect_error("update", "ldap/config", **config | {"url": tree.slapd.url, "starttls": True})
         )
         await node.request("update", "ldap/config", bindpass="Mistyped")
     await node.request("update", "ldap/config", **config)
@@ -158,7 +158,7 @@ async def test_url_change_is_accepted_with_a_bindpass_that_replaced_the_rotated_
     await node.request("update", "ldap/config", bindpass="Reset")
     domain.expire_previous_passwords()
     await write_role(node)
-    await node.request("update", "ldap/config", url=tree.slapd.url, bindpass="Reset")
+    await node.request("update", "ldap/config", url=tree.slapd.url, starttls=True, bindpass="Reset")
     assert (await node.request("read", "ldap/config")).data["url"] == tree.slapd.url
 
 

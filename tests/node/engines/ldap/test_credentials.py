@@ -189,7 +189,9 @@ async def test_base64_template_for_active_directory_encodes_any_password_as_unic
 async def test_outage_is_reported_and_delays_revocation(node, tree, monkeypatch):
     before = await tree.read_entries()
     async with Relay(urlsplit(tree.slapd.url).port) as relay:
-        await node.request("update", "ldap/config", **tree.config | {"url": f"ldap://{relay.address}"})
+        await node.request(
+            "update", "ldap/config", **tree.config | {"url": f"ldap://{relay.address}", "certificate": ""}
+        )
         await node.request("read", "ldap/creds/app")
         relay.passes.clear()
         with monkeypatch.context() as patched:

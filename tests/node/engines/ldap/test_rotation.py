@@ -183,7 +183,7 @@ async def test_rotated_root_password_is_replaced_only_by_a_bindpass_that_works(n
 async def test_server_url_cannot_be_changed_after_root_rotation(node, tree):
     await node.request("update", "ldap/rotate-root")
     for fields in ({}, {"bindpass": "guess"}):
-        error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, **fields)
+        error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, starttls=True, **fields)
         assert "never sent to a different server" in str(error)
     assert (await node.request("read", "ldap/config")).data["url"] == tree.config["url"]
     await write_role(node)
@@ -192,7 +192,9 @@ async def test_server_url_cannot_be_changed_after_root_rotation(node, tree):
 async def test_server_url_cannot_be_changed_while_a_root_rotation_is_incomplete(node, tree):
     with interrupt("set_password", 1, "after"):
         await node.expect_error("update", "ldap/rotate-root")
-    error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, bindpass=MANAGER_PASSWORD)
+    error = await node.expect_error(
+        "update", "ldap/config", url=tree.slapd.url, starttls=True, bindpass=MANAGER_PASSWORD
+    )
     assert "never sent to a different server" in str(error)
 
 
@@ -201,7 +203,7 @@ async def test_a_request_in_flight_does_not_send_a_new_root_password_to_the_form
 
     async def reconfigure_and_reject(_connection, _name, password):
         sent.append(password)
-        await node.request("update", "ldap/config", url="ldap://127.0.0.1:1", bindpass="for-another-server")
+        await node.request("update", "ldap/config", url="ldaps://127.0.0.1:1", bindpass="for-another-server")
         raise DirectoryErrorResult(49)
 
     monkeypatch.setattr(Connection, "bind", reconfigure_and_reject)
@@ -232,4 +234,7 @@ async def test_weaker_tls_for_a_rotated_password_needs_sudo_even_with_a_bindpass
     change = {"insecure_tls": True, "bindpass": tree.config["bindpass"]}
     error = await node.expect_error("update", "ldap/config", await node.token("writer"), change)
     assert "the password that rotate-root has set with weaker TLS" in str(error)
+    move = {"url": tree.slapd.url, "starttls": True, "bindpass": "guess"}  # a new server has its own, stricter rule
+    error = await node.expect_error("update", "ldap/config", await node.token("writer"), move)
+    assert "the directory rejected the provided bindpass" in str(error)
     await node.request("update", "ldap/config", **change)

@@ -124,7 +124,7 @@ class TestFakeNomad(NomadSuite):
         assert issued.data["accessor_id"] not in fake.tokens
 
     async def test_invalid_settings_are_rejected(self, node, fake):
-        access = {"address": fake.address, "token": "t"}
+        access = {"address": fake.address.replace("http:", "https:"), "token": "t"}
         await configure(node, **access, ca_cert=SampleCA().pem)
         for path, fields, message in (
             ("config/access", {**access, "address": ""}, "address must be"),

@@ -50,7 +50,7 @@ ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
     **SCHEDULED_ROTATION_FIELDS,
     "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would use the wrong identity
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
-    "role_arn": Ignored(_NO_FEDERATION, default=""),
+    "role_arn": Unsupported(_NO_FEDERATION, default=""),
 }
 """Enterprise fields that Vault declares alongside the access key, in the engine and in the auth method."""
 ENTERPRISE_DEFAULTS: Final = {name: field.default for name, field in ENTERPRISE_FIELDS.items()}

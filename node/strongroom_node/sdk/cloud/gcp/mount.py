@@ -44,7 +44,7 @@ CREDENTIAL_FIELDS: Final[Mapping[str, Field]] = {
     **root_schedule.FIELDS,
     "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # if ignored, the wrong identity is used
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
-    "service_account_email": Ignored(_NO_FEDERATION, default=""),
+    "service_account_email": Unsupported(_NO_FEDERATION, default=""),
 }
 NO_FEDERATION_RESPONSE: Final = {"identity_token_audience": "", "identity_token_ttl": 0}
 """The values of the workload identity fields in a read response."""

@@ -4,7 +4,7 @@ from support.suites.differential.areas import AS_WRITTEN, ENTERPRISE, KEPT, LENI
 from support.suites.differential.case import Case, Step, With
 from support.suites.differential.values import CA_PEM, CLIENT_KEY_PEM, CLIENT_PEM, URL
 
-_LDAP = {"url": "ldap://127.0.0.1:1", "binddn": "cn=admin,dc=shop", "bindpass": "p", "userdn": "dc=shop"}
+_LDAP = {"url": "ldaps://127.0.0.1:1", "binddn": "cn=admin,dc=shop", "bindpass": "p", "userdn": "dc=shop"}
 _LDAP_VALUES = {
     "url": "LDAP://127.0.0.1:1, ldaps://127.0.0.1:2",
     "binddn": "CN=Admin, DC=Shop",
@@ -101,6 +101,7 @@ EXPECTED = {
     f"ldap/config binddn|bindpass {_EMPTY} *": _NEEDED,
     f"ldap/config credential_type|schema|url {_EMPTY} status": LENIENT,
     f"ldap/config {_AUTH_SETTINGS} * *": "Only the auth method uses it. We return a warning, and do not store it.",
+    "ldap/config max_ttl|ttl untidy status": "They limit no lease on either server, so we reject them.",
     "*ldap/config|ldap/role/*|database/config/* *_timeout|*_ttl|*_lifetime null *": _NULL_DURATION,
     "auth/ldap/config disable_automated_rotation untidy *": ENTERPRISE,
     "*ldap/config|database/config/* rotation_policy * *": ENTERPRISE,

@@ -15,7 +15,7 @@ CASES = (
             "address": URL,
             "scheme": "https",
             "ca_cert": With("later", scheme="https"),
-            "client_cert": With(CLIENT_PEM, client_key=CLIENT_KEY_PEM),
+            "client_cert": With(CLIENT_PEM, client_key=CLIENT_KEY_PEM, scheme="https"),
             "client_key": With("later", client_cert="later"),
             "token": "Mixed-Case",
         },
