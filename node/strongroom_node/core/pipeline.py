@@ -17,7 +17,6 @@ from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.core.services import NodeServices
 from strongroom_node.policy.explain import Reason
 from strongroom_node.policy.rules import ListFilter
-from strongroom_node.sdk._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.errors import (
     BadRequest,
     CredentialsInvalid,
@@ -34,6 +33,7 @@ from strongroom_node.sdk.errors import (
     UnsupportedPath,
 )
 from strongroom_node.sdk.fields import coerce_fields
+from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.internal.help import build_path_help
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where

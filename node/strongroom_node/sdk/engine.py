@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.deprecation import renamed_fields
+from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request

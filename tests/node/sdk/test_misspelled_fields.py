@@ -5,9 +5,9 @@ from support.harness.catalog import list_paths, mount_everything
 from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import GenerateRootBody, InitBody, RekeyBody, parse_body
-from strongroom_node.sdk import _misspelled_fields
-from strongroom_node.sdk._misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX, iter_misspelled_restrictions
 from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.internal import _misspelled_fields
+from strongroom_node.sdk.internal._misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX, iter_misspelled_restrictions
 from strongroom_node.sdk.request import Operation
 
 JWT_ROLE = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": ["a"]}

@@ -14,9 +14,9 @@ from strongroom_node.engines.consul.engine import (
     ConsulEngine,
     describe_failure,
 )
-from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebRequestFailed, apply_request_fields
 from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
 
 FIELDS: Final = {

@@ -30,10 +30,10 @@ from strongroom_node.engines.database.root import ROTATE_AFTER_READ_SECONDS, ROT
 from strongroom_node.engines.database.statements import Dialect, StatementsField, parse_statements
 from strongroom_node.engines.database.tls_checks import reject_redis_tls_fields, require_tls_settings_to_apply
 from strongroom_node.engines.database.usernames import generate_username
-from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
+from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.path import Path

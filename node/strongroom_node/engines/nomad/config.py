@@ -15,7 +15,6 @@ from strongroom_node.engines.nomad.engine import (
     decode_response,
     describe_failure,
 )
-from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.api import (
     BadRequest,
     Duration,
@@ -28,6 +27,7 @@ from strongroom_node.sdk.api import (
     parse_base_url,
 )
 from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
 
 REQUIRED_STORAGE_FORMAT: Final = 4

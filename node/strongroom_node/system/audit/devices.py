@@ -7,9 +7,9 @@ from strongroom_node.audit.devices.registry import COMMON_OPTIONS, OPTIONS
 from strongroom_node.audit.files.manifest import derive_public_key
 from strongroom_node.audit.files.rotation import ROTATION_OPTIONS
 from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create_device
-from strongroom_node.sdk._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
+from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where

@@ -25,10 +25,10 @@ from strongroom_node.engines.pki.x509.validity import (
     IssuanceRejected,
     parse_timestamp,
 )
-from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
 from strongroom_node.sdk.internal._field_aliases import ConditionalAlias
+from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.names._hosts import NameInvalid
 from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.sdk.records import apply_request_fields
