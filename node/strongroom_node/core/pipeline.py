@@ -312,7 +312,7 @@ class Pipeline:
             has_extra_fields = not (
                 declaration.accepts_any_fields or request.data.keys() <= declaration.effective_fields
             )
-            if has_extra_fields:
+            if has_extra_fields and not declaration.has_plugin_fields:
                 reject_misspelled_restrictions(request.data, declaration.fields)
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
             if request.met_conditions:

@@ -246,6 +246,8 @@ class Path:
     """Like `read_exposure`, for create, update and patch. None means `UNKNOWN`."""
     upload_needs_active_node: bool = True
     """Whether a standby forwards or redirects the path's `upload`, whatever `where` declares for its other requests."""
+    has_plugin_fields: bool = False
+    """Whether the handler may pass undeclared fields to a plugin, and therefore rejects misspelled ones itself."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
@@ -353,6 +355,7 @@ class Hints(TypedDict, total=False):
     ui_hidden: bool
     shown_once: bool
     keeps_omitted_fields: bool
+    has_plugin_fields: bool
     read_exposure: _DeclaredExposure
     write_exposure: _DeclaredExposure
     # The deprecated names of `form_sections`, `ui_shown_if` and `ui_hidden`.

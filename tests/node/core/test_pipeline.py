@@ -109,10 +109,10 @@ async def test_ignored_and_replaced_parameters_get_warnings(node):
 @pytest.mark.integration
 async def test_unrecognized_parameter_is_reported_in_a_header_of_a_204_response(node):
     await node.request("update", "sys/auth/up", type="userpass")
-    response = await node.request("update", "auth/up/users/ann", password="p", pasword="q", **{"n\r\nx": 1})
+    response = await node.request("update", "auth/up/users/ann", password="p", pass_word="q", **{"n\r\nx": 1})
     assert response.raw.status == 204
     assert response.headers == {
-        "X-Strongroom-Warning": "Endpoint ignored these unrecognized parameters: [n\\r\\nx pasword]; "
+        "X-Strongroom-Warning": "Endpoint ignored these unrecognized parameters: [n\\r\\nx pass_word]; "
         "did you mean password?"
     }
     assert await node.request("update", "auth/up/users/ann", password="p", policies=["team"]) is None

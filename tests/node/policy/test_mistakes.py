@@ -1,13 +1,17 @@
 """A write rejects a policy that cannot do what its author means. A stored one keeps working, and is listed."""
 
 import pytest
+from msgspec.structs import replace
 from support.harness.namespaces import create_namespaces
 from support.harness.node import running_node
+from support.harness.polling import wait_until
 from support.harness.problems import read_problems
+from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_node.policy.parse import list_policy_mistakes, parse_policy
 from strongroom_node.sdk.errors import BadRequest
 
+SNAPSHOT = "sys/storage/raft/snapshot"
 DENY = 'capabilities = ["deny"]'
 READ = 'capabilities = ["read"]'
 LITERAL_STAR = f'path "secret/data/*" {{ {READ} }}\npath "secret/data/shop/*/db" {{ {DENY} }}'
@@ -77,7 +81,7 @@ def test_grant_or_name_with_a_star_is_no_mistake(path, body):
             "control_group is invalid",
         ),
         ("sys/policies/password/p", UNKNOWN_KEY, "unknown key min_chars; a policy has length and rule blocks"),
-        ("sys/policies/password/p", 'lenght = 9\nlength = 8\nrule "charset" { charset = "a" }', "unknown key lenght"),
+        ("sys/policies/password/p", 'minimum = 9\nlength = 8\nrule "charset" { charset = "a" }', "unknown key minimum"),
     ],
 )
 async def test_policy_with_a_mistake_is_not_stored(node, path, text, message):
@@ -124,3 +128,22 @@ async def test_stored_mistake_of_a_namespace_is_a_note(node):
         await store_mistakes(runtime.components)
     subjects = [note["subject"] for note in await read_problems(node.core, "record_rejected")]
     assert subjects == ["team/sys/policies/acl/shop", "team/sys/policies/password/digits"]
+
+
+@pytest.mark.integration
+async def test_stored_role_of_an_auth_method_is_a_note_also_after_a_restore(tmp_path):
+    async with running_raft_node(tmp_path) as node:
+        await node.request("update", "sys/auth/approle", type="approle")
+        await node.request("update", "auth/approle/role/once", token_num_uses=1)
+        mounts = node.core.components.mounts
+        mount = mounts.get("auth/approle/")
+        await mounts.replace(mount, replace(mount, config=replace(mount.config, token_type="batch")))
+        response = await node.request("read", SNAPSHOT)
+        archive = b"".join([chunk async for chunk in response.stream.pieces])
+        await node.request("delete", "auth/approle/role/once")
+        assert not await read_problems(node.core, "record_rejected")
+        await node.request("update", SNAPSHOT, upload=Body(archive))
+        await wait_until(lambda: "problems" in node.core.duties)
+        (note,) = await read_problems(node.core, "record_rejected")
+    assert (note["mount"], note["subject"]) == ("auth/approle/", "auth/approle/role/once")
+    assert "token_num_uses" in note["summary"]

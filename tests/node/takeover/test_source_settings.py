@@ -51,7 +51,7 @@ def test_plan_names_a_ceremony_that_needs_a_token_only_here(tmp_path):
 
 
 def test_misspelled_key_of_the_old_server_is_ignored_as_it_was(tmp_path):
-    paths = write_old_config(tmp_path, 'storage "file" { path = "old" pth = "a" }\nseal "awskms" { regoin = "a" }')
+    paths = write_old_config(tmp_path, 'storage "file" { path = "old" pth = "a" }\nseal "awskms" { regions = "a" }')
     assert load_source_config(paths, {}, needs_storage=True).storage.path == "old"
 
 

@@ -14,6 +14,7 @@ from strongroom_node.engines.database.engine import PLAINTEXT_AUTHENTICATION, Da
 from strongroom_node.engines.database.events import emit_events, send_events_outside_transaction
 from strongroom_node.engines.database.external.details import describe_details
 from strongroom_node.engines.database.external_connections import (
+    ENGINE_SETTINGS,
     extract_engine_settings,
     find_running_version,
     initialize_connection,
@@ -33,6 +34,7 @@ from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
+from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.password_policies import check_password_policy
@@ -251,7 +253,9 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a connection, after a test login if `verify_connection` is set."""
     name, before = CONFIGS.key(request), CONFIGS.find(engine, request)
     if (version := select_external_version(engine, before, request)) is not None:
+        reject_misspelled_restrictions(request.data, ENGINE_SETTINGS)
         return await _write_external(engine, request, before, version)
+    reject_misspelled_restrictions(request.data, FIELDS)
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
     if plugin_name == registry.MONGODB and not engine.view.is_format_readable(MONGODB_FORMAT):
         raise BadRequest(engine.view.explain_format_wait(plugin_name, MONGODB_FORMAT))
@@ -442,6 +446,7 @@ PATHS = (
         },
         allowed_during_takeover_hold=True,
         keeps_omitted_fields=True,
+        has_plugin_fields=True,
         help="Configure the connection to a database.",
         list_help="List connections.",
         title="Connection",

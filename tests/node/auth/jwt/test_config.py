@@ -101,8 +101,8 @@ async def test_unused_keys_of_provider_config_get_a_warning(mount):
     ("provider_config", "message"),
     [
         ({"provider": "azure", "fetch_group": True}, "did you mean fetch_groups"),
-        ({"provider": "gsuite", "domian": "example.com"}, "did you mean domain"),
-        ({"provder": "azure", "fetch_groups": True}, "without its key provider"),
+        ({"provider": "gsuite", "domaim": "example.com"}, "did you mean domain"),
+        ({"providers": "azure", "fetch_groups": True}, "without its key provider"),
     ],
 )
 async def test_misspelled_key_of_provider_config_is_rejected(mount, provider_config, message):

@@ -102,6 +102,14 @@ async def test_settings_reach_the_plugin_with_their_json_types(node, database):
         assert "settings" in str(await node.expect_error("update", "db/config/one", extra=value))
 
 
+async def test_only_a_setting_of_the_engine_counts_as_misspelled(node, database):
+    await node.request("update", "db/config/one", cacert="a setting of this plugin")
+    assert "cacert" in database.configs[-1]
+    assert 'mean "allowed_roles"' in str(await node.expect_error("update", "db/config/one", allowed_role="app"))
+    built_in = {"plugin_name": "redis-database-plugin", "cacert": "a"}
+    assert 'mean "ca_cert"' in str(await node.expect_error("update", "db/config/two", **built_in))
+
+
 async def test_connection_without_a_username_has_static_roles_and_schedules_no_root_rotation(node, database):
     await node.request("update", "db/config/keyed", plugin_name="fake", password="first", allowed_roles="*")
     await node.request("update", "db/static-roles/fixed", db_name="keyed", username="app", rotation_period=3600)

@@ -134,7 +134,7 @@ async def test_warning_says_that_members_stay_when_the_alias_moves_to_another_mo
 
 
 async def test_warning_header_also_names_the_fields_that_had_no_effect(node, ids):
-    warnings = await send(node, ids, "update identity/group name=staff policies=b metdata=a scim_client_id=x")
+    warnings = await send(node, ids, "update identity/group name=staff policies=b meta_data=a scim_client_id=x")
     for text in ("no longer get its policies a", "did you mean metadata?", "scim_client_id has no effect"):
         assert text in warnings
 
