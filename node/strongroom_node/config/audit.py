@@ -39,7 +39,7 @@ def decode_audit_devices(tree: ObjectValue, collector: NoticeCollector) -> list[
     try:
         return [_decode_device(block, collector) for block in iter_stanzas(tree, "audit", labels=2)]
     except HCLError as error:
-        raise HCLError(error.position, error.reason + error.hint, _INVALID_STANZA_ADVICE) from None
+        raise HCLError(error.position, error.reason, _INVALID_STANZA_ADVICE) from None
 
 
 def _decode_device(block: Block, collector: NoticeCollector) -> DeviceDeclaration:

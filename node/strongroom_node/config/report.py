@@ -64,7 +64,7 @@ class NoticeCollector:
 
     def build_error(self, error: HCLError) -> ConfigInvalid:
         """Convert an HCL error to the error that aborts startup, prefixed with its location."""
-        return ConfigInvalid(f"{self.locate(error.position)}: {error.reason}{error.hint}")
+        return ConfigInvalid(f"{self.locate(error.position)}: {error.reason}")
 
 
 def suggest_name(item: Item, valid_keys: Collection[str]) -> str:

@@ -23,14 +23,13 @@ class Position(NamedTuple):
 class HCLError(ValueError):
     """A syntax or value error, printed in Vault's format: `At LINE:COLUMN: reason`.
 
-    `hint` is an additional sentence about the likely cause.
+    `hint` names the likely cause, and becomes part of `reason`.
     """
 
     def __init__(self, position: Position, reason: str, hint: str = "") -> None:
-        super().__init__(f"At {position}: {reason}")
         self.position = position
-        self.reason = reason
-        self.hint = hint and f"; {hint}"
+        self.reason = f"{reason}; {hint}" if hint else reason
+        super().__init__(f"At {position}: {self.reason}")
 
 
 class Source:

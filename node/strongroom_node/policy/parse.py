@@ -72,9 +72,7 @@ def parse_policy(name: str, text: str) -> Policy:
         invalid_conditions: list[str] = []
         rules = tuple(_parse_rule(path, body, line, invalid_conditions) for path, body, line in _iter_path_blocks(tree))
         return _enforce_limits(Policy(name, rules, text, tuple(invalid_conditions)))
-    except hcl.HCLError as error:
-        raise PolicyInvalid(f"{error}{error.hint}") from None
-    except _ParseError as error:
+    except (hcl.HCLError, _ParseError) as error:
         raise PolicyInvalid(str(error)) from None
 
 

@@ -95,6 +95,7 @@ def test_invalid_service_is_rejected_without_quoting_its_values(settings, messag
     ("text", "message"),
     [
         ("", "expected one broker block"),
+        ("broker\u00a0{ S }", 'u00a0" is not valid here'),
         ("broker { S }\nbroker { S }", "expected one broker block"),
         ('broker "a" { S }', r"expected broker \{"),
         ("broker { S }\nvault { }", '"vault" is not allowed'),

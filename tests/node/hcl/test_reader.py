@@ -120,7 +120,7 @@ def test_values_do_not_show_in_repr():
 def test_syntax_error_is_reported_with_its_position(text, message):
     with pytest.raises(HCLError) as raised:
         parse(text)
-    assert str(raised.value) == message
+    assert str(raised.value).partition("; ")[0] == message
 
 
 @pytest.mark.parametrize(
@@ -149,7 +149,7 @@ def test_syntax_error_is_reported_with_its_position(text, message):
 def test_common_mistake_gets_a_hint(text, hint):
     with pytest.raises(HCLError) as raised:
         parse(text, Limits(depth_max=2))
-    assert raised.value.hint == (hint and f"; {hint}")
+    assert str(raised.value).partition("; ")[2] == hint
 
 
 @pytest.mark.parametrize(

@@ -54,6 +54,7 @@ def test_file_can_name_nothing_but_paths(file, template, name):
         ("paths = [1]", "", "expected a string"),
         ('paths = ["https://example/v1/kv/a"]', "", "no segment"),
         ("paths = [", "", "At 1:"),
+        ("paths = [\u201ckv/a\u201d]", "", "replace typographic quotes"),
         pytest.param("#" * (FILE_BYTES_MAX + 1), "", "longer than", id="long"),
     ],
 )
