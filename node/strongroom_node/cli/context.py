@@ -67,8 +67,8 @@ class Context(NamedTuple):
         return self.flags.get_string("dr-token") if self.flags.takes_string("dr-token") else ""
 
     def load_token_helper(self) -> TokenHelper:
-        """Return the user's token helper."""
-        return load_token_helper(self.environment)
+        """Return the user's token helper, for the server that this command uses."""
+        return load_token_helper(self.environment, build_client_settings(self.flags, self.environment).address)
 
     def resolve_token(self) -> str:
         """Return the token from `-dr-token`, the environment, or else the token helper."""

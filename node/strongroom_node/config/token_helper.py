@@ -97,14 +97,17 @@ class ProgramTokenHelper:
         return process.stdout
 
 
-def load_token_helper(environment: Mapping[str, str]) -> TokenHelper:
-    """Return the token helper from the user's configuration, or else the token file. Raises TokenHelperFailed."""
+def load_token_helper(environment: Mapping[str, str], address: str) -> TokenHelper:
+    """Return the token helper from the user's configuration, or else the token file. Raises TokenHelperFailed.
+
+    `address` is the server that the command uses, because a program may keep one token for each server.
+    """
     home = environment.get("HOME", "") or os.path.expanduser("~")  # noqa: PTH111  -- pathlib costs 5 ms
     path = get_variable(environment, "CONFIG_PATH") or os.path.join(home, CONFIG_FILE)  # noqa: PTH118
     program = _read_configured_program(path)
     if program:
-        helper_variables = {"VAULT_ADDR": get_variable(environment, "ADDR") or "https://127.0.0.1:8200"}
-        return ProgramTokenHelper(program, {**environment, **helper_variables})
+        names = ("VAULT_ADDR", "BAO_ADDR") if "BAO_ADDR" in environment else ("VAULT_ADDR",)
+        return ProgramTokenHelper(program, {**environment, **dict.fromkeys(names, address)})
     return FileTokenHelper(get_variable(environment, "TOKEN_PATH") or os.path.join(home, TOKEN_FILE))  # noqa: PTH118
 
 

@@ -58,7 +58,7 @@ def test_invalidation_does_not_resume_the_reuse_of_connections():
 
 def test_token_helper_is_called_once_for_each_command(vault, strongroom, monkeypatch):
     helper = SimpleNamespace(get=iter("abcd").__next__)
-    monkeypatch.setattr(context, "load_token_helper", lambda _: helper)
+    monkeypatch.setattr(context, "load_token_helper", lambda *_: helper)
     add_mount(vault)
     for _ in range(2):
         strongroom("kv", "get", "m/a", VAULT_TOKEN="")

@@ -13,9 +13,11 @@ from strongroom_node.config.token_helper import (
     load_token_helper,
 )
 
+ADDRESS = "https://vault.example.com:8200"
+
 
 def test_token_file_has_mode_0600_and_no_newline(tmp_path: Path) -> None:
-    helper = load_token_helper({"HOME": str(tmp_path)})
+    helper = load_token_helper({"HOME": str(tmp_path)}, ADDRESS)
     assert helper.get() == ""
     helper.store("hvs.abc")
     path = tmp_path / ".vault-token"
@@ -46,13 +48,13 @@ def test_symlink_at_the_token_path_is_not_followed(tmp_path: Path) -> None:
 
 def test_trailing_newline_in_the_token_file_is_ignored(tmp_path: Path) -> None:
     (tmp_path / ".vault-token").write_text("hvs.abc\n")
-    assert load_token_helper({"HOME": str(tmp_path)}).get() == "hvs.abc"
+    assert load_token_helper({"HOME": str(tmp_path)}, ADDRESS).get() == "hvs.abc"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_token_file_with_a_byte_order_mark_and_crlf_is_read(tmp_path: Path, encoding: str) -> None:
     (tmp_path / ".vault-token").write_bytes("hvs.abc\r\n".encode(encoding))
-    assert load_token_helper({"HOME": str(tmp_path)}).get() == "hvs.abc"
+    assert load_token_helper({"HOME": str(tmp_path)}, ADDRESS).get() == "hvs.abc"
 
 
 @pytest.mark.parametrize(
@@ -63,7 +65,7 @@ def test_malformed_token_file_is_reported_with_its_path(tmp_path: Path, content:
     path = tmp_path / ".vault-token"
     path.write_bytes(content)
     with pytest.raises(TokenHelperFailed) as raised:
-        load_token_helper({"HOME": str(tmp_path)}).get()
+        load_token_helper({"HOME": str(tmp_path)}, ADDRESS).get()
     assert str(path) in str(raised.value)
     assert reason in str(raised.value)
 
@@ -89,7 +91,7 @@ def test_external_helper_stores_and_returns_the_token(tmp_path: Path) -> None:
         tmp_path,
         f'case "$1" in get) cat {store} 2>/dev/null;; store) cat > {store};; esac; exit 0',
     )
-    helper = load_token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"], "VAULT_ADDR": "http://v"})
+    helper = load_token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"]}, ADDRESS)
     assert isinstance(helper, ProgramTokenHelper)
     assert helper.get() == ""
     helper.store("hvs.abc")
@@ -98,9 +100,23 @@ def test_external_helper_stores_and_returns_the_token(tmp_path: Path) -> None:
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("variable", ["VAULT_ADDR", "BAO_ADDR"])
+@pytest.mark.parametrize("flag", ["-address", "-agent-address"])
+def test_external_helper_gets_the_address_that_the_command_uses(strongroom, vault, tmp_path, flag, variable) -> None:
+    install_helper_program(tmp_path, f'echo "$1 $VAULT_ADDR ${{BAO_ADDR-unset}}" >> {tmp_path}/calls')
+    vault.add_response("PUT", "auth/userpass/login/ann", {"auth": {"client_token": "hvs.new"}})
+    environment = {"VAULT_TOKEN": "", variable: "http://127.0.0.1:1"}
+    login = ("login", f"{flag}={vault.address}", "-method=userpass", "username=ann", "password=a")
+    assert strongroom(*login, **environment).code == 0
+    assert strongroom("print", "token", f"{flag}={vault.address}", **environment).code == 0
+    addresses = f"{vault.address} {vault.address if variable == 'BAO_ADDR' else 'unset'}"
+    assert (tmp_path / "calls").read_text().splitlines() == [f"{verb} {addresses}" for verb in ("get", "store", "get")]
+
+
+@pytest.mark.integration
 def test_failing_external_helper_is_reported_without_the_token(tmp_path: Path) -> None:
     install_helper_program(tmp_path, "echo broken >&2; exit 3")
-    helper = load_token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"]})
+    helper = load_token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"]}, ADDRESS)
     with pytest.raises(TokenHelperFailed, match="broken: exit status 3") as raised:
         helper.store("hvs.abc")
     assert "hvs.abc" not in str(raised.value)
@@ -118,7 +134,7 @@ def test_failing_external_helper_is_reported_without_the_token(tmp_path: Path) -
 )
 def test_cli_configuration_is_read_in_any_encoding_and_syntax(tmp_path: Path, content: bytes) -> None:
     (tmp_path / ".vault").write_bytes(content)
-    helper = load_token_helper({"HOME": str(tmp_path)})
+    helper = load_token_helper({"HOME": str(tmp_path)}, ADDRESS)
     assert isinstance(helper, ProgramTokenHelper)
     assert helper.path == "/x"
 
@@ -128,19 +144,19 @@ def test_unreadable_cli_configuration_is_reported(tmp_path: Path, content: bytes
     """If the error were ignored, the token would be written to a file against its owner's intent."""
     (tmp_path / ".vault").write_bytes(content)
     with pytest.raises(TokenHelperFailed, match=r"\.vault: .*2"):
-        load_token_helper({"HOME": str(tmp_path)})
+        load_token_helper({"HOME": str(tmp_path)}, ADDRESS)
 
 
 def test_token_helper_path_must_be_absolute(tmp_path: Path) -> None:
     (tmp_path / ".vault").write_text('token_helper = "helper"')
     with pytest.raises(TokenHelperFailed, match="absolute"):
-        load_token_helper({"HOME": str(tmp_path)})
+        load_token_helper({"HOME": str(tmp_path)}, ADDRESS)
 
 
 def test_token_and_config_paths_come_from_the_environment(tmp_path: Path) -> None:
     token = tmp_path / "token"
-    load_token_helper({"HOME": str(tmp_path), "BAO_TOKEN_PATH": str(token)}).store("a")
+    load_token_helper({"HOME": str(tmp_path), "BAO_TOKEN_PATH": str(token)}, ADDRESS).store("a")
     assert token.read_text() == "a"
     config = tmp_path / "config"
     config.write_text('token_helper = "/x"')
-    assert isinstance(load_token_helper({"HOME": str(tmp_path), "VAULT_CONFIG_PATH": str(config)}), ProgramTokenHelper)
+    assert isinstance(load_token_helper({"HOME": str(tmp_path), "VAULT_CONFIG_PATH": str(config)}, ADDRESS), ProgramTokenHelper)

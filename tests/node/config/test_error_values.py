@@ -280,7 +280,7 @@ def test_syntax_error_has_only_the_position_and_the_advice(text):
     messages.append(check_server("", {"VAULT_LOCAL_CONFIG": text})[0])
     Path("config").write_text(text)
     with pytest.raises(TokenHelperFailed) as raised:
-        load_token_helper({"VAULT_CONFIG_PATH": "config"})
+        load_token_helper({"VAULT_CONFIG_PATH": "config"}, "")
     messages.append(str(raised.value))
     with pytest.raises(UsageFailed) as raised:
         parse_seal_config(text.encode(), "config", "")
