@@ -16,6 +16,8 @@ Completion = Literal[
 """What the shell completes for an argument or a flag's value. `auth-paths` are auth methods with the prefix `auth/`."""
 BOOLEAN_KINDS: Final = frozenset({"bool", "*bool"})
 COMMAND_OPTIONS: Final = "Command Options"
+_TYPOGRAPHIC_DASHES: Final = frozenset("\u2013\u2014\u2212")
+"""Word processors and web pages replace the dashes of a flag with these."""
 
 
 class Flag(NamedTuple):
@@ -109,11 +111,10 @@ class Flags:
 
 
 class ParsedArguments(NamedTuple):
-    """Flags, positional arguments, and the words that look like flags but were treated as arguments."""
+    """Flags and positional arguments."""
 
     flags: Flags
     arguments: list[str]
-    unparsed: list[str]
 
 
 def parse_flags(
@@ -125,15 +126,13 @@ def parse_flags(
 ) -> ParsedArguments:
     """Split words into flags and arguments. Raises UsageFailed with Go's wording.
 
-    A known flag is recognized anywhere before `--`. An unknown flag before the first argument is an error. A later
-    unknown flag is treated as an argument, as in Vault, so that data such as `-x=1` is not lost. With
-    `forwards_arguments`, each word after the first argument is an argument too.
+    A flag is recognized anywhere before `--`, and an unknown one is an error. With `forwards_arguments`, each word
+    after the first argument is an argument too.
     """
     flags_by_name = {name: flag for flag in declared_flags for name in (flag.name, *flag.aliases)}
     values = {flag.name: _resolve_default(flag, environment) for flag in declared_flags}
     provided_names: set[str] = set()
     arguments: list[str] = []
-    unparsed: list[str] = []
     position = 0
     while position < len(words):
         word = words[position]
@@ -144,17 +143,16 @@ def parse_flags(
         if forwards_arguments and arguments:
             arguments.extend(words[position - 1 :])
             break
+        if word[:1] in _TYPOGRAPHIC_DASHES and (name := word[1:].partition("=")[0]) in flags_by_name:
+            raise UsageFailed(f"bad flag syntax: {word[0]}{name} starts with a typographic dash. Write -{name}")
         if not word.startswith("-") or word == "-":
             arguments.append(word)
             continue
         name, equals, text = word[2 if word.startswith("--") else 1 :].partition("=")
         flag = flags_by_name.get(name)
         if flag is None:
-            if not arguments:
-                raise UsageFailed(_describe_unknown_flag(word, name))
-            arguments.append(word)
-            unparsed.append(word)
-            continue
+            hint = _suggest_flag(name, list(flags_by_name)) if arguments else ""
+            raise UsageFailed(_describe_unknown_flag(word, name) + hint)
         if not equals and flag.kind in BOOLEAN_KINDS:
             text = "true"
         elif not equals:
@@ -164,7 +162,7 @@ def parse_flags(
             position += 1
         _set_value(values, flag, name, text, is_first=flag.name not in provided_names)
         provided_names.add(flag.name)
-    return ParsedArguments(Flags(values, frozenset(provided_names)), arguments, unparsed)
+    return ParsedArguments(Flags(values, frozenset(provided_names)), arguments)
 
 
 def separate_arguments(declared_flags: Sequence[Flag], words: Sequence[str]) -> list[str]:
@@ -186,6 +184,14 @@ def _describe_unknown_flag(word: str, name: str) -> str:
     return f"flag provided but not defined: -{name}"
 
 
+def _suggest_flag(name: str, flag_names: Sequence[str]) -> str:
+    from strongroom_node.spelling import find_intended_name  # a valid command line does not need it
+
+    intended_name = find_intended_name(name, flag_names)
+    suggestion = f"Did you mean -{intended_name}? " if intended_name else ""
+    return f'\n{suggestion}To pass an argument that starts with a dash, put "--" before it.'
+
+
 def _resolve_default(flag: Flag, environment: Mapping[str, str]) -> Any:
     text = (get_variable(environment, flag.variable) if flag.variable else "") or flag.default
     if flag.kind == "strings":
@@ -202,7 +208,8 @@ def _set_value(values: dict[str, Any], flag: Flag, name: str, text: str, *, is_f
         key, equals, value = text.partition("=")
         if not equals:
             raise UsageFailed(f'invalid value "{text}" for flag -{name}: missing = in KV pair: {text}')
-        values[flag.name] = {key: value} if is_first else {**values[flag.name], key: value}
+        if values[flag.name].setdefault(key, value) != value:
+            raise UsageFailed(f'-{name} has two values for the key "{key}". Remove one of them')
     else:
         values[flag.name] = _convert_value(flag, name, text)
 

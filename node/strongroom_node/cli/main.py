@@ -177,7 +177,6 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
     client_cache = ClientCache()
     try:
         parsed = parse_flags(flags, words, invocation.environment, forwards_arguments=command.forwards_arguments)
-        _warn_of_unparsed_flags(streams, parsed.unparsed)
         context = Context(program, parsed.arguments, parsed.flags, streams, invocation.environment, client_cache)
         _check_usage(command, context)
         return command.run(context)
@@ -198,14 +197,6 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
         return 2
     finally:
         client_cache.stop_reusing_connections()
-
-
-def _warn_of_unparsed_flags(streams: Streams, words: Sequence[str]) -> None:
-    if words:
-        streams.print_stderr(
-            "Command flags must be provided before positional arguments. "
-            f"The following arguments will not be parsed as flags: [{','.join(words)}]",
-        )
 
 
 def _explain_permission_denied(name: str, command: Command, context: Context, error: CommandFailed) -> None:

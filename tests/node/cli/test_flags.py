@@ -47,13 +47,33 @@ def test_flags_are_parsed_after_positional_arguments() -> None:
     assert parsed.flags.get_string("field") == "x"
     assert parsed.flags.get_bool("force")
     assert parsed.arguments == ["path", "a=b"]
-    assert parsed.unparsed == []
 
 
-def test_unknown_flag_after_a_positional_argument_is_treated_as_positional() -> None:
-    parsed = parse("path", "-x=1", "-")
-    assert parsed.arguments == ["path", "-x=1", "-"]
-    assert parsed.unparsed == ["-x=1"]
+@pytest.mark.parametrize(
+    ("word", "message"),
+    [
+        ("-feild=s3cret", 'not defined: -feild\nDid you mean -field\\? To pass .* put "--" before it'),
+        ("--x=s3cret", "not defined: -x\nTo pass"),
+        ("\u2013field=s3cret", "typographic dash. Write -field$"),
+        ("\u2014f", "typographic dash. Write -f$"),
+    ],
+)
+def test_mistyped_flag_after_a_positional_argument_is_rejected(word: str, message: str) -> None:
+    with pytest.raises(UsageFailed, match=message) as raised:
+        parse("path", word)
+    assert "s3cret" not in str(raised.value)
+    assert parse("path", "--", word).arguments == ["path", word]
+
+
+@pytest.mark.parametrize("word", ["-", "", "\u2013x=1", "xfield=1"])
+def test_word_that_is_no_flag_is_a_positional_argument(word: str) -> None:
+    assert parse("path", word).arguments == ["path", word]
+
+
+def test_map_flag_may_repeat_a_key_only_with_the_same_value() -> None:
+    assert parse("-metadata=a=1", "-metadata=a=1").flags.get_pairs("metadata") == {"a": "1"}
+    with pytest.raises(UsageFailed, match='-metadata has two values for the key "a"'):
+        parse("-metadata=a=1", "-metadata=a=2")
 
 
 def test_double_dash_ends_flag_parsing() -> None:

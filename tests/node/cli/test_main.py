@@ -160,13 +160,12 @@ def test_usage_error_exits_with_1_and_sends_no_request(
     assert vault.requests == []
 
 
-def test_unparsed_flag_after_arguments_gets_a_warning(strongroom, vault: FakeVault) -> None:
+def test_key_that_starts_with_a_dash_is_sent_only_after_a_double_dash(strongroom, vault: FakeVault) -> None:
     vault.add_response("PUT", "x", status=204)
-    outcome = strongroom("write", "x", "a=b", "-c=d")
-    assert outcome.err.startswith(
-        "Command flags must be provided before positional arguments. "
-        "The following arguments will not be parsed as flags: [-c=d]",
-    )
+    outcome = strongroom("write", "-f", "x", "-wrap_ttl=60s")
+    assert (outcome.code, outcome.out, vault.requests) == (1, "", [])
+    assert "Did you mean -wrap-ttl?" in outcome.err
+    assert strongroom("write", "x", "a=b", "--", "-c=d").err == ""
     assert vault.requests[0].json == {"a": "b", "-c": "d"}
 
 
