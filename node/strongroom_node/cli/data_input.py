@@ -9,14 +9,11 @@ from strongroom_client.decoding import decode_document, decode_value
 from strongroom_client.json_text import read_json
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.secret_files.repeated_keys import list_repeated_key_warnings
+from strongroom_node.cli.secret_files.repeated_keys import reject_repeated_keys
 from strongroom_node.cli.streams import STDIN_LABEL, Streams, read_file
 
 _PARSE_ERROR: Final = "Failed to parse K=V data"
 _VALUE_WARNING: Final = 'WARNING! The value of "{key}" {problem}, which is kept as part of it. To remove it: {remedy}'
-_BLANK_VALUE_WARNING: Final = (
-    'WARNING! The value of "{key}" is blank, because {source} has {state}. This may clear a setting.'
-)
 _FORMATS_HINT: Final = "The input may be JSON, .env, YAML or PEM. To store a file as one value, use KEY=@FILE."
 _MANIFEST_WARNING: Final = (
     'WARNING! The fields of this Kubernetes manifest become the keys. To store its values, use "kv import".'
@@ -35,15 +32,15 @@ _BASE64_CONTINUATION: Final = re.compile(
 )
 """One more line. The bits before the padding are zero."""
 _SPLIT_VALUE_MESSAGE: Final = (
-    'the value of "{key}" looks like base64 that the shell split into several arguments. Quote it: {key}="$(...)"'
+    'the value of "{key}" looks like base64 that the shell split into several arguments. Quote it: {key}="$(...)". '
+    "If the next argument is a key with an empty value, put that one first"
 )
-_BASE64_FIELD: Final = re.compile(r".+/(encrypt/[^/]+/plaintext|(sign|verify|hmac|hash)(/[^/]+){0,2}/input)")
-"""Matches `PATH/FIELD` for the data of a transit operation. No other field of these routes looks like base64."""
+_FILE_KEY_MESSAGE: Final = (
+    '"{key}" is in a file and in an argument, so its value would be a list of both. Remove one of them'
+)
 
 
-def parse_data(
-    arguments: Sequence[str], streams: Streams, *, is_secret: bool = False, api_path: str = ""
-) -> dict[str, Any]:
+def parse_data(arguments: Sequence[str], streams: Streams, *, is_secret: bool = False) -> dict[str, Any]:
     r"""Parse `k=v`, `k=@file`, `k=-`, `k=\@text`, `@file.json` and `-` into a dict. A repeated key yields a list.
 
     With `is_secret`, `@file` and `-` may also be `.env`, YAML or PEM.
@@ -51,14 +48,22 @@ def parse_data(
     Invisible characters in a value from a file cause a warning on standard error. Raises UsageFailed with Vault's
     wording, which quotes the argument but never a file's contents.
     """
-    _check_split_base64(arguments, streams, api_path)
+    _check_split_base64(arguments)
     data: dict[str, Any] = {}
+    file_keys: set[str] = set()
     stdin_arguments = [argument for argument in arguments if argument == "-" or argument.partition("=")[2] == "-"]
     for argument in filter(None, arguments):  # a script's "$MORE" may expand to an empty string
         try:
             if argument in stdin_arguments[1:]:
                 raise ValueError("standard input can be read only once")  # noqa: TRY301  -- reported like the rest
-            _add_argument(data, argument, streams, is_secret=is_secret)
+            if argument == "-" or argument.startswith("@"):
+                document = _parse_document(argument, streams, is_secret=is_secret)
+                data |= document
+                file_keys |= {key for key, value in document.items() if not isinstance(value, list)}
+            elif is_secret and (key := argument.partition("=")[0]) in file_keys:
+                raise UsageFailed(f"{_PARSE_ERROR}: {_FILE_KEY_MESSAGE.format(key=escape_controls(key))}")
+            else:
+                _add_pair(data, argument, streams)
         except ValueError as error:
             raise UsageFailed(f'{_PARSE_ERROR}: invalid key/value pair "{argument}": {error}') from error
     return data
@@ -73,36 +78,31 @@ def parse_strings(arguments: Sequence[str], streams: Streams) -> dict[str, str]:
     return data
 
 
-def _check_split_base64(arguments: Sequence[str], streams: Streams, api_path: str) -> None:
-    """Detect an unquoted `key=$(base64 FILE)`, of which only the first line would be the value.
+def _check_split_base64(arguments: Sequence[str]) -> None:
+    """Reject an unquoted `key=$(base64 FILE)`, of which only the first line would be the value. Raises UsageFailed.
 
-    A padded last line reads as a key with an empty value, which the caller may have meant: `token=... Tag=`. That
-    only causes a warning, unless the route has no such field. Raises UsageFailed otherwise.
+    A padded last line would become a key with an empty value, and so reach the audit log in plaintext.
     """
     for argument, following in pairwise(arguments):
         key, _, value = argument.partition("=")
-        if not (_BASE64_LINE.fullmatch(value) and _BASE64_CONTINUATION.fullmatch(following)):
-            continue
-        message = _SPLIT_VALUE_MESSAGE.format(key=escape_controls(key))
-        if "=" not in following or _BASE64_FIELD.fullmatch(f"{api_path}/{key}"):
-            raise UsageFailed(f"{_PARSE_ERROR}: {message}")
-        streams.print_stderr(f"WARNING! The data may be incomplete: {message}")
+        if _BASE64_LINE.fullmatch(value) and _BASE64_CONTINUATION.fullmatch(following):
+            raise UsageFailed(f"{_PARSE_ERROR}: {_SPLIT_VALUE_MESSAGE.format(key=escape_controls(key))}")
 
 
-def _add_argument(data: dict[str, Any], argument: str, streams: Streams, *, is_secret: bool) -> None:
-    if argument == "-" or argument.startswith("@"):
-        path = argument[1:]
-        content = streams.read_bytes() if argument == "-" else _read_input_file(path)
-        text = decode_document(content, path or STDIN_LABEL)
-        is_json = text.lstrip()[:1] in {"", "{", "["} or path.lower().endswith(".json")
-        if is_secret and not is_json:
-            data.update(_parse_secret_file(text, path, streams))
-            return
-        _merge_json(data, text)
-        _print_warnings(list_repeated_key_warnings(text), path, streams)
-        if is_secret and data.get("kind") == "Secret" and "apiVersion" in data:
-            streams.print_stderr(_MANIFEST_WARNING)
-        return
+def _parse_document(argument: str, streams: Streams, *, is_secret: bool) -> dict[str, Any]:
+    path = argument[1:]
+    content = streams.read_bytes() if argument == "-" else _read_input_file(path)
+    text = decode_document(content, path or STDIN_LABEL)
+    is_json = text.lstrip()[:1] in {"", "{", "["} or path.lower().endswith(".json")
+    if is_secret and not is_json:
+        return _parse_secret_file(text, path, streams)
+    data = _parse_json(text)
+    if is_secret and data.get("kind") == "Secret" and "apiVersion" in data:
+        streams.print_stderr(_MANIFEST_WARNING)
+    return data
+
+
+def _add_pair(data: dict[str, Any], argument: str, streams: Streams) -> None:
     key, equals, value = argument.partition("=")
     if not equals:
         raise ValueError("format must be key=value")
@@ -133,13 +133,9 @@ def _parse_secret_file(text: str, path: str, streams: Streams) -> dict[str, Any]
     # A password in base64 looks like an assignment, and would be stored as the name of a key.
     if list(data.values()) in ([""], ["="]) and not name.lower().endswith((".env", ".yaml", ".yml")):
         raise ValueError(f"This looks like a single value. {_FORMATS_HINT}")
-    _print_warnings(warnings, path, streams)
-    return data
-
-
-def _print_warnings(warnings: Sequence[str], path: str, streams: Streams) -> None:
     for warning in warnings:
         streams.print_stderr(escape_controls(f"WARNING! {path or STDIN_LABEL}: {warning}"))
+    return data
 
 
 def _read_input_file(path: str) -> bytes:
@@ -155,13 +151,8 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
         value = decode_value(content, path or STDIN_LABEL)
     except ValueError as error:
         raise ValueError(_BASE64_HINT.format(reason=error, file=path or "FILE", key=key)) from error
-    if not value.strip():
-        streams.print_stderr(
-            _BLANK_VALUE_WARNING.format(
-                source=path or STDIN_LABEL, state="only white space" if value else "no content", key=key
-            )
-        )
-        return value
+    if not value.lstrip("\ufeff").strip():  # usually the command that should have written it has failed
+        raise ValueError(f"{path or STDIN_LABEL} is blank. To send an empty value, write {key}=")
     if value.startswith("\ufeff"):
         remedy = "save the text without it."
         streams.print_stderr(_VALUE_WARNING.format(key=key, problem="begins with a byte-order mark", remedy=remedy))
@@ -176,7 +167,7 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
     return value
 
 
-def _merge_json(data: dict[str, Any], text: str) -> None:
+def _parse_json(text: str) -> dict[str, Any]:
     if not text.strip():
         raise ValueError("EOF")
     try:
@@ -187,7 +178,8 @@ def _merge_json(data: dict[str, Any], text: str) -> None:
         raise ValueError(_describe_json_error(text, error)) from error
     if not isinstance(value, dict):
         raise ValueError("the JSON is not an object")  # noqa: TRY004  -- one error type for input
-    data.update(value)
+    reject_repeated_keys(text)
+    return value
 
 
 def _describe_json_error(text: str, error: ValueError) -> str:

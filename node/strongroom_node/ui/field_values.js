@@ -23,7 +23,7 @@ export function formatField(field, value) {
 }
 
 /** Parse JSON that a person typed. Throws a SyntaxError, or an Error for a repeated key. */
-export function parseStrictly(text, { allowsRepeatedKeys = false } = {}) {
+export function parseStrictly(text) {
 	let value;
 	try {
 		value = parseJSON(text, true);
@@ -32,13 +32,13 @@ export function parseStrictly(text, { allowsRepeatedKeys = false } = {}) {
 		const hasComment = /^[ \t]*(\/[/*]|#)/m.test(text);
 		throw new SyntaxError(`This is not valid JSON.${hasComment ? " JSON has no comments." : ""}`);
 	}
-	if (!allowsRepeatedKeys) rejectRepeatedKeys(text);
+	rejectRepeatedKeys(text);
 	return value;
 }
 
-/** Parse a JSON object, with the options of `parseStrictly`. Throws an Error that says what is wrong. */
-export function parseObject(text, options = {}) {
-	const value = parseStrictly(text.replace(/^\uFEFF/, ""), options);
+/** Parse a JSON object. Throws an Error that says what is wrong. */
+export function parseObject(text) {
+	const value = parseStrictly(text.replace(/^\uFEFF/, ""));
 	if (!isObject(value)) throw new Error('This must be a JSON object, such as {"key": "value"}.');
 	return value;
 }

@@ -321,15 +321,3 @@ def test_503_error_is_printed_with_a_hint_for_its_cause(
     hint = strongroom("read", "cubbyhole/a").err.partition(f"* {reason}")[2]
     assert expected_hint in hint
     assert bool(hint.strip()) == bool(expected_hint)
-
-
-@pytest.mark.parametrize(("content", "state"), [("", "no content"), (" \n", "only white space")])
-def test_a_blank_file_is_sent_with_a_warning(strongroom, vault: FakeVault, tmp_path, content, state) -> None:
-    vault.add_response("PUT", "aws/roles/r", status=204)
-    (tmp_path / "policy").write_text(content)
-    from_file = strongroom("write", "aws/roles/r", f"policy_document=@{tmp_path}/policy")
-    assert from_file.code == 0
-    assert f'"policy_document" is blank, because {tmp_path}/policy has {state}.' in from_file.err
-    assert vault.requests[-1].json == {"policy_document": content}
-    assert "standard input has" in strongroom("write", "aws/roles/r", "policy_document=-", stdin=content.encode()).err
-    assert strongroom("write", "aws/roles/r", "policy_document=").err == ""

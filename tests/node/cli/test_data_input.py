@@ -25,47 +25,36 @@ def split_base64(length: int, width: int = 76) -> list[str]:
 
 @pytest.mark.parametrize("width", [64, 76])
 @pytest.mark.parametrize("length", [58, 59, 60, 100, 101, 200])
-@pytest.mark.parametrize(("path", "key"), [("transit/encrypt/orders", "plaintext"), ("a/b/sign/k/sha2-256", "input")])
-def test_split_base64_for_transit_is_rejected_without_showing_it(path: str, key: str, width: int, length: int) -> None:
-    streams = Streams(io.BytesIO(), io.StringIO(), io.StringIO())
+def test_split_base64_is_rejected_without_showing_it(width: int, length: int) -> None:
     first, *rest = split_base64(length, width)
-    with pytest.raises(UsageFailed, match=f'Quote it: {key}="') as raised:
-        parse_data([f"{key}={first}", *rest], streams, api_path=path)
+    with pytest.raises(UsageFailed, match='Quote it: file="') as raised:
+        parse_arguments(f"file={first}", *rest)
     assert not [line for line in (first, *rest) if line.rstrip("=") in str(raised.value)]
     quoted = "\n".join([first, *rest])
-    assert parse_data([f"{key}={quoted}"], streams, api_path=path) == {key: quoted}
+    assert parse_arguments(f"file={quoted}") == {"file": quoted}
 
 
-def test_write_sends_no_truncated_plaintext(strongroom, vault: FakeVault) -> None:
-    first, last = split_base64(59)
-    outcome = strongroom("write", "transit/encrypt/orders", f"plaintext={first}", last)
+@pytest.mark.parametrize("words", [["write", "transit/encrypt/orders"], ["kv", "put", "x/a"], ["kv", "patch", "x/a"]])
+def test_truncated_value_is_not_sent(strongroom, vault: FakeVault, words: list[str]) -> None:
+    first, last = split_base64(64)
+    outcome = strongroom(*words, f"plaintext={first}", last)
     assert (outcome.code, vault.requests) == (1, [])
     assert "Quote it" in outcome.err
 
 
-def test_split_base64_that_is_no_key_value_pair_is_rejected_on_every_path_without_showing_it() -> None:
-    first, *rest = split_base64(200)
-    with pytest.raises(UsageFailed, match='Quote it: file="') as raised:
-        parse_arguments(f"file={first}", *rest)
-    assert rest[0] not in str(raised.value)
-
-
-@pytest.mark.parametrize("path", ["", "secret/app", "secret/encrypted/app"])
-@pytest.mark.parametrize("following", ["Tag=", "KEY=", "options=", "a/b+c/0=", "pw==", split_base64(59)[1]])
-def test_argument_that_may_be_a_key_or_a_last_line_is_accepted_with_a_warning(path: str, following: str) -> None:
-    stderr = io.StringIO()
+@pytest.mark.parametrize("empty_pair", ["Tag=", "KEY=", "options=", "a/b+c/0="])
+def test_empty_key_that_looks_like_a_last_line_must_come_first(empty_pair: str) -> None:
     value = split_base64(59)[0]
-    data = parse_data([f"plaintext={value}", following], Streams(io.BytesIO(), io.StringIO(), stderr), api_path=path)
-    assert data == dict([("plaintext", value), following.split("=", 1)])
-    assert stderr.getvalue().startswith('WARNING! The data may be incomplete: the value of "plaintext"')
-    assert following not in stderr.getvalue()
+    with pytest.raises(UsageFailed, match="put that one first"):
+        parse_arguments(f"a={value}", empty_pair)
+    assert parse_arguments(empty_pair, f"a={value}") == {empty_pair[:-1]: "", "a": value}
 
 
 @pytest.mark.parametrize(("value", "key"), [("xY" * 32, "context"), ("a1" * 32, "KEY"), ("xY" * 33, "KEY")])
 def test_other_key_with_an_empty_value_may_follow_a_long_value_without_a_warning(value: str, key: str) -> None:
     stderr = io.StringIO()
     streams = Streams(io.BytesIO(), io.StringIO(), stderr)
-    data = parse_data([f"plaintext={value}", f"{key}="], streams, api_path="transit/encrypt/orders")
+    data = parse_data([f"plaintext={value}", f"{key}="], streams)
     assert (data, stderr.getvalue()) == ({"plaintext": value, key: ""}, "")
 
 
@@ -77,6 +66,45 @@ def test_values_are_read_from_files_and_stdin(tmp_path: Path) -> None:
     assert parse_arguments("a=-", stdin=b"piped\n") == {"a": "piped\n"}
     assert parse_arguments("-", stdin=b'{"x": [1]}') == {"x": [1]}
     assert parse_arguments("a=\\@text", "b=\\x") == {"a": "@text", "b": "\\x"}
+
+
+@pytest.mark.parametrize("content", [b"", b"\n", b" \r\n", b"\xef\xbb\xbf\r\n"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "kv put x/a password=-",
+        "kv patch x/a password=@FILE",
+        "write auth/approle/role/a token_bound_cidrs=@FILE",
+        "audit enable file file_path=-",
+        "policy write app -",
+        "policy write app FILE",
+        "operator raft join -leader-ca-cert=@FILE https://127.0.0.1:1",
+    ],
+)
+def test_blank_file_or_pipe_is_rejected_before_any_request(strongroom, vault, tmp_path, line, content) -> None:
+    (tmp_path / "blank").write_bytes(content)
+    outcome = strongroom(*line.replace("FILE", str(tmp_path / "blank")).split(), stdin=content)
+    assert (outcome.code, outcome.out, vault.requests) == (1, "", [])
+    assert " is blank. To " in outcome.err
+
+
+def test_blank_pipe_is_not_imported_as_a_secret_without_keys(strongroom, vault: FakeVault) -> None:
+    vault.add_response("GET", "sys/internal/ui/mounts/x/a", {"data": {"path": "x/", "type": "kv"}})
+    outcome = strongroom("kv", "import", "-verbatim", "-replace", "-yes", "x/a", "-", stdin=b"\n")
+    assert (outcome.code, "standard input: It is blank" in outcome.err) == (1, True)
+
+
+@pytest.mark.parametrize("document", [b'{"a": "old"}', b"a=old"])
+def test_argument_cannot_turn_a_value_of_a_secrets_file_into_a_list(document: bytes) -> None:
+    with pytest.raises(UsageFailed, match='"a" is in a file and in an argument') as raised:
+        parse_data(["-", "a=s3cret"], Streams(io.BytesIO(document), io.StringIO(), io.StringIO()), is_secret=True)
+    assert "s3cret" not in str(raised.value)
+
+
+@pytest.mark.parametrize(("document", "is_secret"), [(b'{"a": ["1"]}', True), (b'{"a": "1"}', False)])
+def test_argument_extends_a_list_or_a_parameter_of_a_file(document: bytes, is_secret: bool) -> None:
+    streams = Streams(io.BytesIO(document), io.StringIO(), io.StringIO())
+    assert parse_data(["-", "a=2"], streams, is_secret=is_secret) == {"a": ["1", "2"]}
 
 
 @pytest.mark.parametrize(

@@ -333,20 +333,28 @@ def test_null_is_an_empty_variable_and_survives_an_import(user):
 
 
 @pytest.mark.parametrize(
-    ("line", "code"),
+    "line",
     [
-        ("kv import -yes v2/app a.json", 0),
-        ("kv put v2/app @a.json", 0),
-        ("write v1/app -", 0),
-        ("kv edit v2/app", 0),
-        ("pki health-check -health-config=a.json pki", 1),
+        "kv import -yes v2/app a.json",
+        "kv put v2/app @a.json",
+        "write v1/app -",
+        "kv edit v2/app",
+        "pki health-check -health-config=a.json pki",
     ],
 )
-def test_repeated_json_key_is_named(user, line, code):
+def test_repeated_json_key_is_rejected(user, line):
     file = user.write_file("a.json", '{"A": "s3cret",\n"A": "s3cret2"}')
-    output = user.run(line, code, io.BytesIO(file.read_bytes()), EDITOR=f"cp {file}")
-    assert 'Line 2: "A" appears again' in output
+    output = user.run(line, 1, io.BytesIO(file.read_bytes()), EDITOR=f"cp {file}")
+    assert 'Line 2: the key "A" appears twice' in output
     assert "s3cret" not in output
+
+
+def test_verbatim_import_accepts_a_blank_file_only_in_a_directory(user):
+    user.put("v2/blank/app", {"A": "1"})
+    assert "It is blank" in user.run("kv import -verbatim -replace -yes v2/blank/app -", 1, io.BytesIO(b"\n"))
+    assert user.get("v2/blank/app") == {"A": "1"}
+    directory = user.write_file("export/app.env", "").parent
+    assert "Wrote 1 secret" in user.run(f"kv import -verbatim -replace -yes v2/blank/ {directory}")
 
 
 @pytest.mark.skipif(not shutil.which("vim"), reason="needs Vim")

@@ -159,4 +159,6 @@ def test_token_and_config_paths_come_from_the_environment(tmp_path: Path) -> Non
     assert token.read_text() == "a"
     config = tmp_path / "config"
     config.write_text('token_helper = "/x"')
-    assert isinstance(load_token_helper({"HOME": str(tmp_path), "VAULT_CONFIG_PATH": str(config)}, ADDRESS), ProgramTokenHelper)
+    assert isinstance(
+        load_token_helper({"HOME": str(tmp_path), "VAULT_CONFIG_PATH": str(config)}, ADDRESS), ProgramTokenHelper
+    )

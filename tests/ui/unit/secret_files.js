@@ -51,9 +51,8 @@ export function anInvalidFileIsRejectedWithItsLineAndWithoutItsValues(assertEqua
 	}
 }
 
-export function ambiguousDotenvLinesImportWithAWarning(assertEqual) {
-	for (const line of ["a=2", "b=$\u007Ba}/x", "b=“x”", 'b="C:\\new"'])
-		assertEqual([line, parseSecret(`a=1\n${line}`).warnings.length], [line, 1]);
+export function anUnexpandedVariableImportsWithAWarning(assertEqual) {
+	assertEqual(parseSecret("a=1\nb=$\u007Ba}/x").warnings.length, 1);
 }
 
 export function aKeyThatIsNoVariableNameIsNotExportedAsDotenv(assertEqual) {

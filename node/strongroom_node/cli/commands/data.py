@@ -50,7 +50,7 @@ def _send_data(context: Context, method: str) -> int:
     path = clean_path(context.arguments[0])
     if len(context.arguments) == 1 and not context.flags.get_bool("force"):
         raise UsageFailed("Must supply data or use -force")
-    data = parse_data(context.arguments[1:], context.streams, api_path=path)
+    data = parse_data(context.arguments[1:], context.streams)
     body = data if len(context.arguments) > 1 else None
     if method == "PATCH":
         body = data

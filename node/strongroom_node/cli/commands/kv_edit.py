@@ -23,7 +23,6 @@ from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.secret_files.changes import compare_keys, describe_changes, rebase_edit
 from strongroom_node.cli.secret_files.formats import format_secret, parse_json_object
-from strongroom_node.cli.secret_files.repeated_keys import list_repeated_key_warnings
 from strongroom_node.cli.streams import read_file
 
 _PROMPT: Final = 'Press Enter to edit and try again, or type "discard": '
@@ -100,8 +99,6 @@ class _EditSession:
             edited = parse_json_object(text) if text.strip() else original
         except ValueError as error:
             raise UsageFailed(f"Nothing was saved. {error}") from error
-        for warning in list_repeated_key_warnings(text):
-            self._context.streams.print_stderr(escape_controls(f"WARNING! {warning}"))
         changes = compare_keys(original, edited)
         if not changes:
             self._context.streams.print_line("No changes.")

@@ -108,6 +108,8 @@ def _parse_file(context: Context, path: str) -> dict[str, Any]:
         data, warnings = parse_secret(text, name, is_verbatim=context.flags.get_bool("verbatim"))
     except ValueError as error:
         raise _build_file_error(label, error) from error
+    if path == context.arguments[1] and not text.strip():  # a directory from `kv export` may have an empty file
+        raise _build_file_error(label, "It is blank. For a secret without keys, import {} with -verbatim.")
     if (key := find_unencodable_key(data)) is not None:
         raise _build_file_error(label, f'"{key}" is not valid Unicode.')
     for warning in warnings:

@@ -214,7 +214,7 @@ def _run_health_check(context: Context) -> int:
             f"Invalid flag -return-indicator={indicator}; known options are {', '.join(RETURN_INDICATORS)}"
         )
     config = load_health_config(
-        flags.get_string("health-config"), context.streams, is_default_disabled=flags.get_bool("default-disabled")
+        flags.get_string("health-config"), is_default_disabled=flags.get_bool("default-disabled")
     )
     if ignored_parameters := config.list_ignored_parameters():
         context.streams.print_stderr(

@@ -7,9 +7,8 @@ from strongroom_client.common.durations import MICROSECOND, parse_duration
 from strongroom_client.decoding import decode_document
 from strongroom_client.json_text import read_json
 from strongroom_node.cli.errors import UsageFailed
-from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.secret_files.repeated_keys import list_repeated_key_warnings
-from strongroom_node.cli.streams import Streams, read_file
+from strongroom_node.cli.secret_files.repeated_keys import reject_repeated_keys
+from strongroom_node.cli.streams import read_file
 
 DEFAULT_PARAMETERS: Final[dict[str, dict[str, str | int]]] = {
     "ca_validity_period": {
@@ -66,13 +65,12 @@ class HealthConfig(NamedTuple):
         ]
 
 
-def load_health_config(path: str, streams: Streams, *, is_default_disabled: bool) -> HealthConfig:
+def load_health_config(path: str, *, is_default_disabled: bool) -> HealthConfig:
     """Read and validate a configuration file, if `path` is not empty. Raises UsageFailed."""
     try:
         text = decode_document(read_file(path), path) if path else "{}"
         checks = read_json(text)
-        for warning in list_repeated_key_warnings(text):
-            streams.print_stderr(escape_controls(f"WARNING! {path}: {warning}"))
+        reject_repeated_keys(text)
         return _build_config(checks, is_default_disabled=is_default_disabled)
     except (ValueError, RecursionError) as error:
         raise UsageFailed(f"Invalid -health-config: {error}") from error

@@ -12,7 +12,7 @@ from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.output import print_value, print_warnings
-from strongroom_node.cli.streams import read_file
+from strongroom_node.cli.streams import STDIN_LABEL, read_file
 
 
 def _normalize_name(context: Context) -> str:
@@ -48,6 +48,9 @@ def _write_policy(context: Context) -> int:
             rules = decode_document(read_file(path), path)
         except ValueError as error:
             raise CommandFailed(f"Error opening policy file: {error}") from error
+    if not rules.strip():
+        source = STDIN_LABEL if path == "-" else path
+        raise UsageFailed(f"The policy in {source} is blank. To store one without rules, write a comment.")
     name = _normalize_name(context)
     error_prefix = f"Error uploading policy {name}"
     path_warnings = list(find_kv_v2_path_warnings(rules, list_visible_engines(context, error_prefix)))

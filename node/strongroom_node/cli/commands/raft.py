@@ -36,6 +36,8 @@ def _read_pem_flag(context: Context, flag: str) -> str:
             value = decode_document(read_file(value[1:]), value[1:])
         except ValueError as error:
             raise UsageFailed(f"Failed to read {value[1:]}: {error}") from error
+        if not value.strip():
+            raise UsageFailed(f"The file of -{flag} is blank. To join without it, omit the flag")
     elif value and PEM_MARKER not in value:
         raise UsageFailed(f"The value of -{flag} is not PEM. If it is the path of a file, write -{flag}=@PATH")
     return value

@@ -1,7 +1,7 @@
 """Reading and writing of `.env` files. Variables are never expanded, and errors name a line but never a value."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
 from strongroom_client.json_text import is_encodable
@@ -65,40 +65,42 @@ def parse_dotenv(text: str) -> tuple[dict[str, Any], list[str]]:
                 is_comment = text[position:end].lstrip(_SPACES).startswith(("//", "/*", ";"))
                 advice = "A comment starts with #." if is_comment else "A value with several lines needs quotes."
                 raise ValueError(f"Line {line_number} is not KEY=value. {advice}")
-            if _check_continuation(text[position:end].strip(_SPACES), previous_source, line_number):
-                warnings.append(f"Line {line_number}: if this is the rest of the previous value, put both in quotes.")
+            _reject_continuation(text[position:end].strip(_SPACES), previous_source, line_number)
             key = assignment[1]
             source = text[assignment.end() : end]
             value, end = _parse_value(text, source, end, line_number)
             previous_source = text[assignment.end() : end].strip(_SPACES)
-            problems = _list_warnings(key, previous_source, value, is_repeated=key in values)
-            warnings += [f"Line {line_number}: {problem}" for problem in problems]
-            values[key] = value
+            if values.setdefault(key, value) != value:
+                raise ValueError(f"Line {line_number}: {key} appears twice, with different values. Remove one.")
+            if problem := _find_quoting_mistake(key, previous_source, value):
+                raise ValueError(f"Line {line_number}: {problem}")
+            if _has_substitution(previous_source, value):
+                warnings.append(
+                    f"Line {line_number}: a variable, command or escape in {key} is not expanded. "
+                    "If it is literal text, use single quotes."
+                )
         line_number += text.count("\n", position, end + 1)
         position = end + 1
     return values, warnings
 
 
-def _check_continuation(line: str, previous_source: str, line_number: int) -> bool:
-    """Reject the padded end of a base64 or base32 value, which would become a key's name. Raises ValueError.
-
-    Return whether the line could be either that or a key with an empty value.
-    """
+def _reject_continuation(line: str, previous_source: str, line_number: int) -> None:
+    """Reject the padded end of a base64 or base32 value, which would become a key's name. Raises ValueError."""
     padded = _PADDED_LINE.fullmatch(line)
     if padded is None:
-        return False
+        return
     name, padding = padded.groups()
     tail = previous_source[-_WRAPPED_LINE_CHARS_MIN:]
     is_wrapped = len(tail) == _WRAPPED_LINE_CHARS_MIN and re.fullmatch(r"(?![\da-fA-F]+$)[\w+/-]+", tail, re.ASCII)
     is_encoded = len(line) % 4 == 0 and name[-1] in "AEIMQUYcgkosw048"  # the bits before the padding are zero
     is_random = is_encoded and not _WORDS.fullmatch(name)
     is_long = len(name) >= _RANDOM_NAME_CHARS_MIN and name.isalnum()
-    if (is_wrapped or is_long) and (is_random or len(padding) > 1):
+    is_last_line = is_wrapped and is_encoded and name.isalnum()
+    if is_last_line or ((is_wrapped or is_long) and (is_random or len(padding) > 1)):
         raise ValueError(
             f"Line {line_number} looks like the rest of a value. A value with several lines needs quotes. "
             'For an empty value, write KEY="".'
         )
-    return bool(is_wrapped) and is_encoded and name.isalnum()
 
 
 def _parse_value(text: str, source: str, end: int, line_number: int) -> tuple[str, int]:
@@ -132,15 +134,12 @@ def _has_substitution(source: str, value: str) -> bool:
     return bool(_SUBSTITUTION.search(value) or _UNQUOTED_SUBSTITUTION.search(value))
 
 
-def _list_warnings(key: str, source: str, value: str, *, is_repeated: bool) -> Iterator[str]:
-    if is_repeated:
-        yield f"{key} appears again, and this value replaces the earlier one."
+def _find_quoting_mistake(key: str, source: str, value: str) -> str:
     if source.startswith(tuple("\u201c\u201d\u2018\u2019\u201e")):
-        yield f"the typographic quotes are part of the value of {key}."
-    if _has_substitution(source, value):
-        yield f"a variable, command or escape in {key} is not expanded. If it is literal text, use single quotes."
+        return f"the typographic quotes would be part of the value of {key}. Use straight quotes."
     if re.match(r'"[A-Za-z]:\\(?!\\)', source) and re.search(r"[\n\r\t]", value):
-        yield f"\\n, \\r or \\t in {key} became a control character. Put a Windows path in single quotes."
+        return f"\\n, \\r or \\t in {key} would become a control character. Put a Windows path in single quotes."
+    return ""
 
 
 def list_reserved_name_warnings(data: Mapping[str, Any]) -> list[str]:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from strongroom_client.json_text import read_json, write_json
 from strongroom_node.cli.secret_files.dotenv import ASSIGNMENT, BLANK_LINE, format_dotenv, parse_dotenv
 from strongroom_node.cli.secret_files.kubernetes import is_manifest, parse_manifest
-from strongroom_node.cli.secret_files.repeated_keys import list_repeated_key_warnings
+from strongroom_node.cli.secret_files.repeated_keys import reject_repeated_keys
 
 FILE_FORMATS: Final = ("env", "json", "yaml")
 # Tools such as `openssl pkcs12` write attributes above the first block.
@@ -46,8 +46,7 @@ def _parse_by_content(text: str, name: str, *, is_verbatim: bool) -> tuple[dict[
         raise ValueError("INI and TOML sections are not supported. Use KEY=value lines, JSON or YAML.")
     if first_line.lstrip().startswith(("{", "[")):
         data = parse_json_object(text)
-        data, warnings = (data, []) if is_verbatim else _unwrap_response(data)
-        return data, list_repeated_key_warnings(normalized) + warnings
+        return (data, []) if is_verbatim else _unwrap_response(data)
     try:
         return _parse_lines(normalized, first_line, name)
     except ValueError:
@@ -76,6 +75,7 @@ def parse_json_object(text: str) -> dict[str, Any]:
         raise ValueError("The JSON is nested too deeply.") from None
     if not isinstance(data, dict):
         raise ValueError('This must be a JSON object, such as {"key": "value"}.')  # noqa: TRY004  -- invalid input
+    reject_repeated_keys(text)
     return data
 
 

@@ -1,18 +1,17 @@
-"""Find repeated keys in JSON that a person wrote. A parser keeps only the last value of each."""
+"""Reject repeated keys in JSON that a person wrote. A parser keeps only the last value of each."""
 
 import json
 import re
 from typing import Final
 
+from strongroom_node.cli.formats.table import escape_controls
+
 _TOKEN: Final = re.compile(r'("(?:[^"\\]|\\.)*+")(\s*+:)?|[{}]')
 
 
-def list_repeated_key_warnings(text: str) -> list[str]:
-    """Return a warning for each key that its object already has, at any depth. `text` must be valid JSON."""
-    warnings = []
+def reject_repeated_keys(text: str) -> None:
+    """Raise ValueError if an object at any depth has a key twice. `text` must be valid JSON."""
     open_objects: list[set[str]] = []
-    line_number = 1
-    position = 0
     for token in _TOKEN.finditer(text):
         if token[0] == "{":
             open_objects.append(set())
@@ -21,10 +20,6 @@ def list_repeated_key_warnings(text: str) -> list[str]:
         elif token[2]:
             key = json.loads(token[1])
             if key in open_objects[-1]:
-                line_number += text.count("\n", position, token.start())
-                position = token.start()
-                warnings.append(
-                    f"Line {line_number}: {token[1]} appears again, and this value replaces the earlier one."
-                )
+                line_number = len(re.findall(r"\r\n?|\n", text[: token.start()])) + 1
+                raise ValueError(escape_controls(f"Line {line_number}: the key {token[1]} appears twice. Remove one."))
             open_objects[-1].add(key)
-    return warnings

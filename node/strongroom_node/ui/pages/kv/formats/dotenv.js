@@ -50,21 +50,20 @@ function parseValue(first, lines, index) {
 	return { value, span: body.split("\n").length - 1 };
 }
 
-// Reject the padded end of a base64 or base32 value, which would become a key's name. Return whether the line could
-// be either that or a key with an empty value.
-function checkContinuation(line, previousSource, lineNumber) {
+// Reject the padded end of a base64 or base32 value, which would become a key's name.
+function rejectContinuation(line, previousSource, lineNumber) {
 	const [, name, padding] = line.match(/^([\w-]+)(=+)$/) ?? [];
-	if (!name) return false;
+	if (!name) return;
 	const tail = previousSource.slice(-WRAPPED_LINE_CHARS_MIN);
 	const isWrapped = tail.length === WRAPPED_LINE_CHARS_MIN && /^(?![\da-fA-F]+$)[\w+/-]+$/.test(tail);
 	const isEncoded = line.length % 4 === 0 && /[AEIMQUYcgkosw048]$/.test(name); // the bits before the padding are zero
 	const isAlphanumeric = !/[_-]/.test(name);
 	const isLong = name.length >= RANDOM_NAME_CHARS_MIN && isAlphanumeric;
-	if ((isWrapped || isLong) && ((isEncoded && !WORDS.test(name)) || padding.length > 1))
+	const isLastLine = isWrapped && isEncoded && isAlphanumeric;
+	if (isLastLine || ((isWrapped || isLong) && ((isEncoded && !WORDS.test(name)) || padding.length > 1)))
 		throw new Error(
 			`Line ${lineNumber} looks like the rest of a value. A value with several lines needs quotes. For an empty value, write KEY="".`,
 		);
-	return isWrapped && isEncoded && isAlphanumeric;
 }
 
 // Return whether a shell would replace a part of a value, whose text with quotes and comment is `source`.
@@ -93,16 +92,21 @@ export function parseDotenv(lines) {
 			throw new Error(`Line ${index + 1} is not KEY=value. ${advice}`);
 		}
 		const { value, span } = parseValue(first, lines, index);
-		const warn = (text) => warnings.push(`Line ${index + 1}: ${text}`);
-		if (checkContinuation(lines[index].trim(), previousSource, index + 1))
-			warn("if this is the rest of the previous value, put both in quotes.");
+		const line = `Line ${index + 1}`;
+		rejectContinuation(lines[index].trim(), previousSource, index + 1);
 		previousSource = [first, ...lines.slice(index + 1, index + 1 + span)].join("\n").trim();
-		if (values.has(key)) warn(`${key} appears again, and this value replaces the earlier one.`);
-		if (/^\s*[“”‘’„]/.test(first)) warn(`the typographic quotes are part of the value of ${key}.`);
-		if (hasSubstitution(previousSource, value))
-			warn(`a variable, command or escape in ${key} is not expanded. If it is literal text, use single quotes.`);
+		if ((values.get(key) ?? value) !== value)
+			throw new Error(`${line}: ${key} appears twice, with different values. Remove one.`);
+		if (/^\s*[“”‘’„]/.test(first))
+			throw new Error(`${line}: the typographic quotes would be part of the value of ${key}. Use straight quotes.`);
 		if (/^\s*"[A-Za-z]:\\(?!\\)/.test(first) && /[\n\r\t]/.test(value))
-			warn(`\\n, \\r or \\t in ${key} became a control character. Put a Windows path in single quotes.`);
+			throw new Error(
+				`${line}: \\n, \\r or \\t in ${key} would become a control character. Put a Windows path in single quotes.`,
+			);
+		if (hasSubstitution(previousSource, value))
+			warnings.push(
+				`${line}: a variable, command or escape in ${key} is not expanded. If it is literal text, use single quotes.`,
+			);
 		values.set(key, value);
 		index += span;
 	}

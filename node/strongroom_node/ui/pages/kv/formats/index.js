@@ -2,7 +2,6 @@
 
 import { isObject } from "../../../diff.js";
 import { parseObject } from "../../../field_values.js";
-import { listRepeatedKeys } from "../../../repeated_keys.js";
 import { formatDotenv, isAssignment, parseDotenv } from "./dotenv.js";
 import { isManifest, parseManifest } from "./kubernetes.js";
 import { formatYAML, parseYAML } from "./yaml.js";
@@ -14,13 +13,12 @@ export const FORMATS = [
 ];
 
 function parseJSONFile(text) {
-	const data = parseObject(text, { allowsRepeatedKeys: true });
-	const warnings = listRepeatedKeys(text).map((key) => `“${key}” appears again, and its last value is used.`);
-	if (!("request_id" in data && "lease_duration" in data && isObject(data.data))) return { data, warnings };
+	const data = parseObject(text);
+	if (!("request_id" in data && "lease_duration" in data && isObject(data.data))) return { data, warnings: [] };
 	const isVersioned = isObject(data.data.data) && isObject(data.data.metadata);
 	return {
 		data: isVersioned ? data.data.data : data.data,
-		warnings: [...warnings, "This is an API response. Only its data is used."],
+		warnings: ["This is an API response. Only its data is used."],
 	};
 }
 
