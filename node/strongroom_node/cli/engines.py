@@ -1,7 +1,7 @@
 """The secrets engines visible to a token, used for hints about mistyped paths."""
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from strongroom_client.response import Body
@@ -56,30 +56,3 @@ def suggest_mount(path: str, mounts: Mapping[str, Body], program: str) -> str:
     if kv_mounts:
         return f"{reason} K/V engines are at {', '.join(kv_mounts)}."
     return f"{reason} If there is none, enable one: {program} secrets enable -path={shlex.quote(first_segment)} kv-v2"
-
-
-def find_kv_v2_path_warnings(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
-    """Yield a warning for each policy path under a KV version 2 mount that lacks a prefix such as `data/`."""
-    from strongroom_node.hcl import HCLError, blocks, parse
-
-    try:
-        paths = [block.labels[0] for block in blocks(parse(rules), "path") if block.labels]
-    except HCLError:
-        return  # the server reports the syntax error
-    for path in paths:
-        mount = find_mount(path, mounts)
-        options = mounts[mount].get("options") if mount else None
-        key = path[len(mount) :]
-        if isinstance(options, dict) and str(options.get("version")) == "2" and not _can_match_kv_v2(key):
-            yield (
-                f'path "{path}" matches nothing: {mount} is a KV version 2 mount, which serves secrets under '
-                f"{mount}data/ and listings under {mount}metadata/. Did you mean {mount}data/{key}?"
-            )
-
-
-def _can_match_kv_v2(key: str) -> bool:
-    """Return whether a policy path, relative to a KV version 2 mount, can match anything."""
-    first_segment, slash, _ = key.partition("/")
-    if not slash and first_segment.endswith("*"):
-        return any(prefix.startswith(first_segment[:-1]) for prefix in KV_V2_PREFIXES)
-    return first_segment in {"", "+", *KV_V2_PREFIXES} or "{{" in first_segment

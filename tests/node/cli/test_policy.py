@@ -65,6 +65,61 @@ def test_policy_path_without_a_kv_v2_prefix_gets_a_warning(
     assert (warning in " ".join(outcome.err.split())) == is_misplaced
 
 
+DENY = 'capabilities = ["deny"]'
+READ = 'capabilities = ["read"]'
+MFA = f'{READ} mfa_methods = ["phone"]'
+
+
+def write_rules(strongroom, vault: FakeVault, rules: dict[str, str]):
+    engines = {"secret/": {"type": "kv", "options": {"version": "2"}}, "old/": {"type": "kv", "options": None}}
+    vault.add_response("GET", "sys/internal/ui/mounts", {"data": {"secret": engines}})
+    vault.add_response("PUT", "sys/policies/acl/app", status=204)
+    text = "\n".join(f'path "{path}" {{ {body} }}' for path, body in ({"secret/data/*": READ} | rules).items())
+    return strongroom("policy", "write", "app", "-", stdin=text.encode())
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        {"secret/shop/*": DENY},
+        {"/secret/shop/*": DENY},
+        {"secret/shop/*": 'policy = "deny"'},
+        {"secret/shop/*": MFA},
+        {"secret/shop/*": f'{READ} denied_parameters = {{ "*" = [] }}'},
+        {"secret/shop/*": DENY, "secret/metadata/shop/*": DENY},
+        {"secret/shop/*": DENY, "secret/data/shop/db": DENY},
+        {"secret/shop/*": DENY, "secret/data/shop/*": MFA},
+        {"secret/shop/*": DENY, "secret/*": DENY},  # the grant is more specific
+        {"secret/shop/*": DENY, "secret/+/shop/*": DENY},
+    ],
+)
+def test_restriction_without_a_kv_v2_prefix_is_rejected(strongroom, vault: FakeVault, rules) -> None:
+    outcome = write_rules(strongroom, vault, rules)
+    assert (outcome.code, [request.method for request in vault.requests]) == (1, ["GET"])
+    assert outcome.err.endswith("Did you mean secret/data/shop/*?\n")
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        {"old/shop/*": DENY},
+        {"secret/shop/*": DENY, "secret/data/shop/*": DENY},
+        {"secret/shop/*": MFA, "secret/data/shop/*": MFA},
+        {"secret/shop/*": MFA, "secret/data/shop*": DENY},
+        {"secret/shop/db": DENY, "secret/data/+/db": DENY},
+        {"secret/shop/": DENY, "secret/+/shop/*": DENY},
+    ],
+)
+def test_restriction_that_also_covers_the_kv_v2_path_is_accepted(strongroom, vault: FakeVault, rules) -> None:
+    outcome = write_rules(strongroom, vault, rules)
+    assert (outcome.code, outcome.err) == (0, "")
+
+
+def test_empty_constraint_without_a_kv_v2_prefix_gets_only_a_warning(strongroom, vault: FakeVault) -> None:
+    outcome = write_rules(strongroom, vault, {"secret/shop/*": f"{READ} mfa_methods = []"})
+    assert (outcome.code, outcome.err[:8]) == (0, "WARNING!")
+
+
 def test_policy_is_written_if_mounts_cannot_be_listed(strongroom, vault: FakeVault) -> None:
     vault.add_response("GET", "sys/internal/ui/mounts", {"errors": ["permission denied"]}, status=403)
     vault.add_response("PUT", "sys/policies/acl/app", status=204)

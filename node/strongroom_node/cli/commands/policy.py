@@ -7,12 +7,16 @@ from strongroom_client.decoding import decode_document
 from strongroom_client.errors import UNKNOWN_NAMESPACE
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.engines import CAPABILITIES, find_kv_v2_path_warnings, list_visible_engines
+from strongroom_node.cli.engines import CAPABILITIES, list_visible_engines
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.streams import STDIN_LABEL, read_file
+
+_LOST_RESTRICTION_MESSAGE: Final = (
+    "a deny or a constraint would not apply. Correct its path, or keep the rule and repeat it for the right path."
+)
 
 
 def _normalize_name(context: Context) -> str:
@@ -40,6 +44,8 @@ def _read_policy(context: Context) -> int:
 
 
 def _write_policy(context: Context) -> int:
+    from strongroom_node.cli.commands.policy_paths import find_misplaced_rules  # loads the HCL parser
+
     path = context.arguments[1]
     if path == "-":
         rules = context.streams.read_text()
@@ -53,7 +59,9 @@ def _write_policy(context: Context) -> int:
         raise UsageFailed(f"The policy in {source} is blank. To store one without rules, write a comment.")
     name = _normalize_name(context)
     error_prefix = f"Error uploading policy {name}"
-    path_warnings = list(find_kv_v2_path_warnings(rules, list_visible_engines(context, error_prefix)))
+    misplaced_rules = list(find_misplaced_rules(rules, list_visible_engines(context, error_prefix)))
+    if errors := [rule.message for rule in misplaced_rules if rule.loses_restriction]:
+        raise UsageFailed("\n".join([f"{error_prefix}: {_LOST_RESTRICTION_MESSAGE}", *errors]))
     try:
         secret = context.call(error_prefix, "PUT", f"sys/policies/acl/{name}", {"policy": rules}).envelope()
     except CommandFailed as error:
@@ -61,8 +69,8 @@ def _write_policy(context: Context) -> int:
             raise CommandFailed(f"{error}\n\nCapabilities are: {CAPABILITIES}.") from error.__cause__
         raise
     print_warnings(context, secret.warnings if secret is not None else None)
-    for reason in path_warnings:
-        context.streams.print_stderr(wrap_text(f"WARNING! {reason}", 0))
+    for rule in misplaced_rules:
+        context.streams.print_stderr(wrap_text(f"WARNING! {rule.message}", 0))
     context.streams.print_line(f"Success! Uploaded policy: {name}")
     return OK
 

@@ -1,0 +1,84 @@
+"""Find the rules of a policy that omit a prefix such as `data/` below a KV version 2 mount. No I/O."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
+
+from strongroom_client.response import Body
+from strongroom_node import hcl
+from strongroom_node.cli.engines import KV_V2_PREFIXES, find_mount
+
+_CONSTRAINTS: Final = frozenset(
+    {
+        "allowed_parameters", "denied_parameters", "required_parameters", "min_wrapping_ttl", "max_wrapping_ttl",
+        "control_group", "mfa_methods",
+    }
+)  # fmt: skip
+
+
+class MisplacedRule(NamedTuple):
+    """A rule that matches nothing. `loses_restriction` means that no other rule restricts the secrets in its place."""
+
+    message: str
+    loses_restriction: bool
+
+
+def find_misplaced_rules(policy: str, mounts: Mapping[str, Body]) -> Iterator[MisplacedRule]:
+    """Yield each rule that matches nothing, except a restriction that the policy repeats for the right path."""
+    restrictions = _parse_restrictions(policy)
+    for path, names in restrictions.items():
+        mount = find_mount(path, mounts)
+        options = mounts[mount].get("options") if mount else None
+        key = path[len(mount) :]
+        if not isinstance(options, dict) or str(options.get("version")) != "2" or _can_match_kv_v2(key):
+            continue
+        intended_path = f"{mount}{'metadata' if key.endswith('/') else 'data'}/{key}"
+        patterns = [pattern for pattern in restrictions if _is_match(pattern, intended_path)]
+        applied_names = restrictions[max(patterns, key=_rank_pattern)] if patterns else set()
+        if names and ("deny" in applied_names or names <= applied_names):
+            continue
+        message = (
+            f'path "{path}" matches nothing: {mount} is a KV version 2 mount, which serves secrets under '
+            f"{mount}data/ and listings under {mount}metadata/. Did you mean {intended_path}?"
+        )
+        yield MisplacedRule(message, loses_restriction=bool(names))
+
+
+def _parse_restrictions(policy: str) -> dict[str, set[str]]:
+    """Return the names of each pattern's constraints, and "deny" if it has that capability."""
+    restrictions: dict[str, set[str]] = {}
+    try:
+        for block in hcl.blocks(hcl.parse(policy), "path"):
+            names = restrictions.setdefault("".join(block.labels[:1]).removeprefix("/"), set())
+            for item in block.body.items:
+                if item.name in _CONSTRAINTS and not hcl.is_empty(item.value):
+                    names.add(item.name)
+                elif item.name in {"capabilities", "policy"} and _has_deny(item.value):
+                    names.add("deny")
+    except hcl.HCLError:
+        return {}  # the server reports the syntax error
+    return restrictions
+
+
+def _has_deny(value: hcl.Value) -> bool:
+    elements = value.items if isinstance(value, hcl.ListValue) else (value,)
+    return any(isinstance(element, hcl.Literal) and element.text == "deny" for element in elements)
+
+
+def _can_match_kv_v2(key: str) -> bool:
+    """Return whether a policy path, relative to a KV version 2 mount, can match anything."""
+    first_segment, slash, _ = key.partition("/")
+    if not slash and first_segment.endswith("*"):
+        return any(prefix.startswith(first_segment[:-1]) for prefix in KV_V2_PREFIXES)
+    return first_segment in {"", "+", *KV_V2_PREFIXES} or "{{" in first_segment
+
+
+def _is_match(pattern: str, path: str) -> bool:
+    segments = ("[^/]+" if segment == "+" else re.escape(segment) for segment in pattern.removesuffix("*").split("/"))
+    return re.fullmatch("/".join(segments) + (".*" if pattern.endswith("*") else ""), path) is not None
+
+
+def _rank_pattern(pattern: str) -> tuple[int, bool, int, int]:
+    """Order patterns as the server does, which applies only the most specific one that matches."""
+    first_wildcard = len(re.split(r"[+*]", pattern)[0])
+    return first_wildcard, not pattern.endswith("*"), -pattern.count("+"), len(pattern)
