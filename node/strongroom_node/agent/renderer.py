@@ -184,8 +184,6 @@ class Renderer:
             self._on_env_rendered({name: os.fsdecode(output) for name, output in outputs.items()})
 
     def _warn_about_output(self, job: _TemplateJob, result: Result) -> None:
-        for reason in result.no_value_warnings:
-            _log.warning("the output contains <no value>", template=job.name, reason=reason)
         for certificate in result.key_only_certificates:
             if not any(certificate in other.dependencies for other in self._jobs if other is not job):
                 _log.warning(

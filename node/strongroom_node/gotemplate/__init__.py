@@ -11,7 +11,7 @@ Source: https://pkg.go.dev/text/template
 
 from strongroom_node.gotemplate.builtin_functions import BUILTINS
 from strongroom_node.gotemplate.errors import FunctionError, TemplateError
-from strongroom_node.gotemplate.evaluator import Evaluator, MissingKey
+from strongroom_node.gotemplate.evaluator import Evaluator, MissingKey, NilGuard
 from strongroom_node.gotemplate.lexer import Syntax
 from strongroom_node.gotemplate.limits import EvaluationBudget
 from strongroom_node.gotemplate.nodes import Tree
@@ -25,6 +25,7 @@ __all__ = [
     "Function",
     "FunctionError",
     "MissingKey",
+    "NilGuard",
     "Syntax",
     "TemplateError",
     "Tree",

@@ -25,6 +25,7 @@ from strongroom_node.gotemplate.values import (
     get_type_name,
     is_integer,
     is_invalid_byte,
+    is_untyped_nil,
     to_bytes,
 )
 
@@ -146,7 +147,7 @@ def _make_comparable(left: Any, right: Any) -> tuple[Any, Any]:
 
 
 def _is_equal(left: Any, right: Any) -> bool:
-    if left is None or right is None:
+    if is_untyped_nil(left) or is_untyped_nil(right):
         return all(value is None or isinstance(value, Nil) for value in (left, right))
     left, right = _make_comparable(left, right)
     if isinstance(left, list) != isinstance(right, list) or isinstance(left, dict) != isinstance(right, dict):

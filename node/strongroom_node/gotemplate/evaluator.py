@@ -1,11 +1,11 @@
 """Evaluates a syntax tree, with Go's semantics and error messages."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum, auto
 from itertools import chain, repeat
 from typing import Any, Final, NamedTuple
 
-from strongroom_node.gotemplate.errors import FunctionError, TemplateError
+from strongroom_node.gotemplate.errors import REDACTED, FunctionError, TemplateError
 from strongroom_node.gotemplate.formatting import format_printable
 from strongroom_node.gotemplate.limits import (
     BYTES_PER_STEP,
@@ -34,14 +34,17 @@ from strongroom_node.gotemplate.signatures import ANY, Function, convert_argumen
 from strongroom_node.gotemplate.values import (
     Channel,
     IntList,
+    Missing,
     NilPointer,
     StringList,
     StringMap,
     Struct,
     find_method,
+    find_missing,
     from_bytes,
     get_type_name,
     is_integer,
+    is_untyped_nil,
     sort_items,
     to_bytes,
 )
@@ -55,11 +58,18 @@ class MissingKey(Enum):
     ERROR = auto()
 
 
-class MissingValue(NamedTuple):
-    """The cause of a `<no value>` in the output: a key that a map lacks, or "" for any other nil."""
+class NilGuard(NamedTuple):
+    """Makes a template fail where its output would have a missing key or `<no value>`.
 
-    key: str = ""
-    mapping: Mapping[str, Any] | None = None
+    Testing a missing key, or giving it a default, works as in Go. So does any function in the condition of an `if`.
+    """
+
+    accepting_functions: Collection[str]
+    """The functions that format no argument, in addition to those that ignore a collection's size."""
+    printing_functions: Collection[str]
+    """The functions that print a placeholder for any nil. Others may get the nil of a key that exists."""
+    explain: Callable[[Missing | None], str]
+    """Returns the error message for a missing key, or for another nil."""
 
 
 class _Interface(NamedTuple):
@@ -76,7 +86,6 @@ class _Call(NamedTuple):
 
 
 _NO_ARGUMENTS: Final = _Call()
-_NO_MISSING_KEY: Final = MissingValue()
 
 
 def _unwrap(value: Any) -> Any:
@@ -85,6 +94,14 @@ def _unwrap(value: Any) -> Any:
 
 def _wrap_element(collection: object, element: Any) -> Any:
     return element if isinstance(collection, (StringList, StringMap, IntList)) else _Interface(element)
+
+
+def _check_argument_count(name: str, call: _Call, fixed_count: int, *, is_variadic: bool) -> None:
+    count = len(call.operands) + len(call.piped)
+    if is_variadic and count < fixed_count:
+        raise FunctionError(f"wrong number of args for {name}: want at least {fixed_count} got {len(call.operands)}")
+    if not is_variadic and count != fixed_count:
+        raise FunctionError(f"wrong number of args for {name}: want {fixed_count} got {count}")
 
 
 class Evaluator:
@@ -96,6 +113,7 @@ class Evaluator:
         functions: Mapping[str, Function],
         budget: EvaluationBudget,
         missing_key: MissingKey = MissingKey.ZERO,
+        nil_guard: NilGuard | None = None,
     ) -> None:
         self._tree = tree
         self._functions = functions
@@ -104,9 +122,9 @@ class Evaluator:
         self._output = bytearray()
         self._scopes: list[dict[str, Any]] = []
         self._depth = 0
-        self._latest_missing_value = _NO_MISSING_KEY
-        self.missing_values: dict[int, MissingValue] = {}
-        """The actions that printed `<no value>`, by their offset in the source."""
+        self._nil_guard = nil_guard
+        self._is_in_condition = False
+        self._nil_error: TemplateError | None = None
         # The location for error messages. These attributes must survive a failure, so no `finally` restores them.
         self._template_name = ""
         self._node: Node = Text(0, "")
@@ -115,12 +133,20 @@ class Evaluator:
     def render(self, data: object = None) -> str:
         """Evaluate the main template with this value as the dot. Raises TemplateError."""
         try:
-            return self.render_template("", data)
+            output = self.render_template("", data)
         except FunctionError as error:
-            commands = self._pipeline.commands if self._pipeline else ()
-            literals = [node.value for command in commands for node in command.operands if isinstance(node, Literal)]
-            message = f"executing {quote(self._template_name)} at <{self._node}>: {error.format_message(literals)}"
-        raise TemplateError(message, self._tree.name, self._tree.source, self._node.offset)
+            failure: TemplateError | None = self._locate(error)
+        else:
+            failure = self._nil_error
+        if failure is not None:
+            raise failure
+        return output
+
+    def _locate(self, error: FunctionError) -> TemplateError:
+        commands = self._pipeline.commands if self._pipeline else ()
+        literals = [node.value for command in commands for node in command.operands if isinstance(node, Literal)]
+        message = f"executing {quote(self._template_name)} at <{self._node}>: {error.format_message(literals)}"
+        return TemplateError(message, self._tree.name, self._tree.source, self._node.offset)
 
     def render_template(self, name: str, data: object) -> str:
         """Evaluate a defined template into a string. Functions may call this during `render`; raises FunctionError."""
@@ -174,22 +200,47 @@ class Evaluator:
         return ""
 
     def _run_action(self, action: Action, dot: Any) -> None:
-        self._latest_missing_value = _NO_MISSING_KEY
         value = self._evaluate_pipeline(action.pipeline, dot)
         if action.pipeline.variables:
             return
-        if value is None:
-            self.missing_values[action.offset] = self._latest_missing_value
         self._node = action
         if isinstance(value, Channel):
             raise FunctionError(f"can't print {action} of type {value.go_type}")
         if not isinstance(value, str):
             self._budget.spend_for_size(value)
+            # Kubernetes' injector prints each field of a response with `range`, and some engines return nulls.
+            is_nil_allowed = value is not None or self._is_range_element(action.pipeline, dot)
+            self._guard_formatting([value], action, is_nil_allowed=is_nil_allowed)
         self._write(format_printable(value))
+
+    def _is_range_element(self, pipeline: Pipeline, dot: Any) -> bool:
+        """Return whether a pipeline is only a variable or the dot, as `range` has set it."""
+        node = pipeline.commands[-1].operands[0]
+        if not isinstance(node, Selector) or node.names:
+            return False
+        return type(self._evaluate_selector(node, dot, _NO_ARGUMENTS)) is _Interface
+
+    def _guard_formatting(self, values: list[Any], node: Node, *, is_nil_allowed: bool) -> None:
+        """Reject a missing key at once, before it can become the argument of a request.
+
+        Another nil fails the template only at its end. It may stand for a secret that the caller has yet to fetch,
+        and the rest of the template names the others.
+        """
+        if self._nil_guard is None:
+            return
+        if (missing := find_missing(values)) is not None:
+            self._node = node
+            raise FunctionError(self._nil_guard.explain(missing))
+        if not is_nil_allowed and self._nil_error is None and None in values:
+            self._node = node
+            self._nil_error = self._locate(FunctionError(self._nil_guard.explain(None)))
 
     def _run_block(self, block: Block, dot: Any) -> str:
         self._scopes.append({})
+        was_in_condition = self._is_in_condition
+        self._is_in_condition = block.keyword == "if" and not block.pipeline.variables
         value = self._evaluate_pipeline(block.pipeline, dot)
+        self._is_in_condition = was_in_condition
         self._descend()
         if block.keyword == "range":
             jump = self._run_range(block, value, dot)
@@ -225,7 +276,7 @@ class Evaluator:
             return enumerate(_wrap_element(collection, element) for element in collection)
         if isinstance(collection, Channel):
             return enumerate(collection.values)
-        if collection is None:
+        if is_untyped_nil(collection):
             return ()
         self._pipeline = pipeline
         if not is_integer(collection):
@@ -289,10 +340,10 @@ class Evaluator:
 
     def _select(self, receiver: Any, name: str, node: Selector, dot: Any, call: _Call) -> Any:
         """Return a field or a map's element, or call a method."""
-        if receiver is None:
+        if is_untyped_nil(receiver):
             if self._missing_key is MissingKey.ERROR:
                 raise FunctionError(f"nil data; no entry for key {quote(name)}")
-            return None
+            return receiver
         value, has_arguments = _unwrap(receiver), bool(call.operands or call.piped)
         if isinstance(value, dict):
             if has_arguments:
@@ -313,7 +364,8 @@ class Evaluator:
         if name not in mapping:
             if self._missing_key is MissingKey.ERROR:
                 raise FunctionError(f"map has no entry for key {quote(name)}")
-            self._latest_missing_value = MissingValue(name, mapping)
+            if self._nil_guard is not None and not isinstance(mapping, StringMap):
+                return _Interface(Missing(quote(name), mapping))
         return _wrap_element(mapping, mapping.get(name, "" if isinstance(mapping, StringMap) else None))
 
     def _evaluate_argument(self, node: Operand, go_type: str, dot: Any) -> Any:
@@ -321,27 +373,25 @@ class Evaluator:
         if isinstance(node, Literal):
             return convert_literal(node, go_type)
         value = self._evaluate_operand(node, dot, _NO_ARGUMENTS)
-        if type(value) is _Interface and value.value is None and go_type != ANY:
+        if type(value) is _Interface and is_untyped_nil(value.value) and go_type != ANY:
             raise FunctionError(f"wrong type for value; expected {go_type}; got {ANY}")
-        return convert_argument(_unwrap(value), go_type)
+        return _unwrap(value)
 
     def _call_function(self, function: Function, name: str, node: Node, dot: Any, call: _Call) -> Any:
         fixed_types, variadic_type, is_collection_size_ignored = read_signature(function)
-        count = len(call.operands) + len(call.piped)
-        if variadic_type and count < len(fixed_types):
-            raise FunctionError(
-                f"wrong number of args for {name}: want at least {len(fixed_types)} got {len(call.operands)}"
-            )
-        if not variadic_type and count != len(fixed_types):
-            raise FunctionError(f"wrong number of args for {name}: want {len(fixed_types)} got {count}")
+        _check_argument_count(name, call, len(fixed_types), is_variadic=bool(variadic_type))
         go_types = chain(fixed_types, repeat(variadic_type))
-        arguments = []
-        for operand in call.operands:
-            arguments.append(self._evaluate_argument(operand, next(go_types), dot))
+        values, arguments = [], []
+        for operand, go_type in zip(call.operands, go_types, strict=False):
+            values.append(self._evaluate_argument(operand, go_type, dot))
+            arguments.append(convert_argument(values[-1], go_type))
             if name in {"and", "or"} and bool(arguments[-1]) == (name == "or"):
                 return arguments[-1]
         if call.piped:
+            values.append(call.piped[0])
             arguments.append(convert_argument(call.piped[0], next(go_types)))
+        if not is_collection_size_ignored:
+            arguments = self._guard_call(name, node, values, arguments)
         last_argument = self._node
         try:
             if not is_collection_size_ignored:
@@ -349,12 +399,33 @@ class Evaluator:
             self._budget.spend(
                 sum(len(argument) for argument in arguments if isinstance(argument, str)) // COPIED_BYTES_PER_STEP
             )
-            return function(*arguments)
+            result = function(*arguments)
         except FunctionError as error:
             if self._node is last_argument:  # otherwise it failed inside a template that the function rendered
                 self._node = node
                 error.args = (f"error calling {name}: {error}",)
             raise
+        if result is None and name == "index" and self._nil_guard is not None:
+            return self._find_missing_index(function, arguments, call)
+        return result
+
+    def _guard_call(self, name: str, node: Node, values: list[Any], arguments: list[Any]) -> list[Any]:
+        """Return the arguments for a function. `values` are the same, before their conversion to its types."""
+        if self._nil_guard is None or name in self._nil_guard.accepting_functions:
+            return arguments
+        if self._is_in_condition:
+            return [None if is_untyped_nil(argument) else argument for argument in arguments]
+        self._guard_formatting(values, node, is_nil_allowed=name not in self._nil_guard.printing_functions)
+        return arguments
+
+    @staticmethod
+    def _find_missing_index(index: Function, arguments: list[Any], call: _Call) -> Missing | None:
+        """Return the key that `index` did not find, or None if its value is nil."""
+        collection = index(*arguments[:-1])
+        if not isinstance(collection, dict) or arguments[-1] in collection:
+            return None
+        is_literal = not call.piped and isinstance(call.operands[-1], Literal)
+        return Missing(str(call.operands[-1]) if is_literal else REDACTED, collection)
 
     def _call_metered(self, function: Function, arguments: list[Any]) -> Any:
         """Call a function, and charge the budget for its arguments and result. This also limits their nesting depth."""

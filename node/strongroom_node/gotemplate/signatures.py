@@ -21,6 +21,7 @@ from strongroom_node.gotemplate.values import (
     Number,
     convert_number,
     get_type_name,
+    is_untyped_nil,
 )
 
 Function = Callable[..., Any]
@@ -110,11 +111,13 @@ def convert_argument(value: Any, go_type: str) -> object:
 
     Unlike Go, this accepts a secret's JSON number as a string or an integer, and its list of strings as a `[]string`.
     """
-    if value is None:
+    if go_type == ANY:
+        return value
+    if is_untyped_nil(value):
         if go_type not in _NIL_VALUES:
             raise FunctionError(f"invalid value; expected {go_type}")
         return _NIL_VALUES[go_type]()
-    if go_type in (ANY, get_type_name(value)):
+    if go_type == get_type_name(value):
         return value
     if isinstance(value, Number):
         if go_type == "string":

@@ -123,6 +123,21 @@ class NilPointer(Nil):
         return False
 
 
+class Missing(NilPointer):
+    """The nil of a key that a map lacks, which only an evaluator with a `NilGuard` creates.
+
+    It passes through variables and collections, so that the evaluator can name the key where it would be formatted.
+    `key` is quoted or redacted, and may appear in a message.
+    """
+
+    __slots__ = ("key", "mapping")
+
+    def __init__(self, key: str, mapping: Mapping[Any, Any]) -> None:
+        super().__init__("<nil>")
+        self.key = key
+        self.mapping = mapping
+
+
 class Struct:
     """A struct, or a pointer to one if its type starts with `*`. Its `repr` shows no field."""
 
@@ -167,6 +182,25 @@ def get_type_name(value: Any) -> str:
 def find_method(value: object, name: str) -> Callable[..., Any] | None:
     """Return the value's method with this Go name, or None."""
     return value.methods.get(name) if isinstance(value, (Struct, Number)) else None
+
+
+def is_untyped_nil(value: object) -> bool:
+    """Return whether a value is nil itself, rather than a nil slice, map or pointer."""
+    return value is None or type(value) is Missing
+
+
+def find_missing(values: list[Any]) -> Missing | None:
+    """Return a missing key among the values, at any depth. A collection may be shared or cyclic."""
+    pending = values[::-1]
+    visited_ids = set()
+    while pending:
+        value = pending.pop()
+        if type(value) is Missing:
+            return value
+        if isinstance(value, (list, dict)) and id(value) not in visited_ids:
+            visited_ids.add(id(value))
+            pending += value.values() if isinstance(value, dict) else value
+    return None
 
 
 def is_integer(value: object) -> bool:

@@ -260,14 +260,23 @@ async def test_a_reload_applies_templates_and_ignores_an_invalid_configuration(a
     assert "some changes need a restart: settings=pid_file\n" in log.getvalue()
 
 
-async def test_no_value_placeholder_is_rendered_with_a_warning_that_names_the_key(app, log):
+async def test_file_stays_while_a_printed_key_is_missing(app, log):
+    app.put("a", "MARKED-0")
+    async with running_agent(app.configure(app.template("out", app.value_of("a"), count_runs(app)))) as agent:
+        await agent.wait_for(lambda: app.read("runs"))
+        app.write(f"secret/data/{app.name}/a", data={"other": "MARKED"})
+        await agent.wait_for(lambda: agent.metric("template.failure"))
+        assert (app.read("out"), app.read("runs")) == ("MARKED-0", "run\n")
+        app.put("a", "MARKED-1")
+        await agent.wait_for(lambda: app.read("out") == "MARKED-1")
+    assert "map has no entry for key" in log.getvalue()
+
+
+async def test_missing_key_is_printed_if_error_on_missing_key_is_false(app):
     app.put("a", "MARKED")
-    contents = app.value_of("a").replace(".Data.data.value", ".Data.value }}\n{{ .Data.data.typo")
-    async with running_agent(app.configure(app.template("out", contents))) as agent:
-        await agent.wait_for(lambda: agent.metric("template.rendered"))
-    assert app.read("out") == "<no value>\n<no value>"
-    assert "line 1: map has no entry for key value; on KV version 2, write .Data.data.value" in log.getvalue()
-    assert 'line 2: map has no entry for key typo"' in log.getvalue()
+    contents = app.value_of("a").replace(".value", ".typo")
+    async with running_agent(app.configure(app.template("out", contents, "error_on_missing_key = false"))) as agent:
+        await agent.wait_for(lambda: app.read("out") == "<no value>")
 
 
 async def test_template_and_its_command_see_the_address_of_the_vault_block(app):

@@ -44,6 +44,18 @@ async def test_ten_changes_within_a_second_cause_one_restart(app):
     assert list_events(app)[3:] == ["stop"]  # and the agent exited with 0, although the child did with 9
 
 
+async def test_child_keeps_its_variable_while_the_key_is_missing(app):
+    clock = ManualClock()
+    async with running_agent(configure(app, LOOP), clock) as agent:
+        await agent.wait_for(lambda: list_events(app), step=0.05)
+        app.write(f"secret/data/{app.name}/a", data={"other": "MARKED"})
+        await agent.wait_for(lambda: agent.metric("template.failure"), step=0.05)
+        clock.advance(60)
+        app.put("a", "MARKED-1")
+        await agent.wait_for(lambda: len(list_events(app)) > 1, step=0.05)
+        assert (list_events(app), agent.metric("exec.restart")) == (["start  MARKED-0", "start  MARKED-1"], 1)
+
+
 async def test_a_child_that_ignores_the_stop_signal_is_killed_after_thirty_seconds(app):
     clock = ManualClock()
     async with running_agent(configure(app, f"trap '' TERM; {LOOP}"), clock) as agent:

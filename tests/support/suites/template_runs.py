@@ -98,7 +98,8 @@ def assert_same_error(ours: Path, reference: Path, server: Server, case: Case) -
 
 def assert_generated_match(ours: Path, reference: Path, server: Server, seeds: range, *, with_failures: bool) -> None:
     """Compare the templates that render in one run. Each failing one needs a run of the reference to itself."""
-    results = [(Case(f"seed-{seed}", text := generate_template(seed)), render_or_fail(text)) for seed in seeds]
+    cases = [Case(f"seed-{seed}", generate_template(seed), {"error_on_missing_key": False}) for seed in seeds]
+    results = [(case, render_or_fail(case.text, **case.settings)) for case in cases]
     rendering = [case for case, result in results if isinstance(result, bytes)]
     assert len(rendering) > 0.6 * len(seeds)
     assert_same_files(ours, reference, server, rendering)

@@ -167,8 +167,9 @@ class TemplateConfig:
     """Replaces `{{`."""
     right_delimiter: str = setting(values.read_string, "")
     """Replaces `}}`."""
-    error_on_missing_key: bool = setting(values.read_boolean, default=False)
-    """Fail on a missing key, instead of printing `<no value>` with a warning."""
+    error_on_missing_key: bool | None = setting(values.read_boolean, None)
+    """If not set, the template fails when it prints or formats a missing key. `true` also fails when it only tests
+    one, and `false` prints `<no value>`."""
     error_fatal: bool = setting(values.read_boolean, default=True)
     """False exempts this template's errors from `exit_on_retry_failure`."""
     function_denylist: tuple[str, ...] = setting(values.read_strings, (), aliases=("function_blacklist",))

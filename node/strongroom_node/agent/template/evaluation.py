@@ -4,7 +4,6 @@ import fnmatch
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from itertools import islice, starmap
 from types import MethodType
 from typing import Any, Final
 
@@ -13,6 +12,7 @@ from strongroom_node.agent.template.functions import CONTEXT_FUNCTIONS, FUNCTION
 from strongroom_node.agent.template.functions.context import FunctionContext
 from strongroom_node.agent.template.functions.external import ExternalFunctions
 from strongroom_node.agent.template.inputs import DependencyValue, EvaluationInputs, TemplateOptions
+from strongroom_node.agent.template.nil_guard import NIL_GUARD
 from strongroom_node.agent.template.responses import PEMBundle
 from strongroom_node.gotemplate import (
     BUILTINS,
@@ -25,12 +25,9 @@ from strongroom_node.gotemplate import (
     Tree,
     parse,
 )
-from strongroom_node.gotemplate.evaluator import MissingValue
 from strongroom_node.gotemplate.values import from_bytes, to_bytes
 
 _DEFAULT_OPTIONS: Final = TemplateOptions()
-_WARNINGS_MAX: Final = 10
-"""The limit on `<no value>` warnings per evaluation, so that a template with many missing keys cannot flood the log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +48,6 @@ class Result:
     """
     key_only_certificates: tuple[PKICertificate, ...] = ()
     """The certificates of which the template reads the private key, but not the certificate itself."""
-    no_value_warnings: tuple[str, ...] = ()
-    """Describes the first few locations where the output has `<no value>`."""
 
 
 class Template:
@@ -71,7 +66,8 @@ class Template:
         budget = EvaluationBudget()
         functions = dict(PURE_FUNCTIONS)
         missing_key = MissingKey.ERROR if self.options.error_on_missing_key else MissingKey.ZERO
-        evaluator = Evaluator(self._tree, functions, budget, missing_key)
+        nil_guard = None if self.options.error_on_missing_key is False else NIL_GUARD
+        evaluator = Evaluator(self._tree, functions, budget, missing_key, nil_guard)
         external = ExternalFunctions(values, inputs, self.options, evaluator)
         context = FunctionContext(inputs, budget)
         functions.update({name: MethodType(function, context) for name, function in CONTEXT_FUNCTIONS.items()})
@@ -99,23 +95,12 @@ class Template:
                 bundle if "Key" in accessed_fields else replace(bundle, private_key="")
                 for bundle, accessed_fields in external.certificates.values()
             ),
-            no_value_warnings=tuple(
-                starmap(self._describe_missing, islice(evaluator.missing_values.items(), _WARNINGS_MAX))
-            ),
             key_only_certificates=tuple(
                 request
                 for request, (_, accessed_fields) in external.certificates.items()
                 if accessed_fields & {"Cert", "Key", "Keystore"} == {"Key"}
             ),
         )
-
-    def _describe_missing(self, offset: int, missing: MissingValue) -> str:
-        line = self._tree.source.count("\n", 0, offset) + 1
-        if missing.mapping is None:
-            return f"line {line}: the value is nil"
-        is_kv2 = missing.mapping.keys() == {"data", "metadata"}
-        hint = f"; on KV version 2, write .Data.data.{missing.key}" if is_kv2 else ""
-        return f"line {line}: map has no entry for key {missing.key}{hint}"
 
     def list_certificate_fields(self) -> set[str]:
         """Return which of the fields `Cert` and `Key` occur in the source, or none if it does not call `pkiCert`.

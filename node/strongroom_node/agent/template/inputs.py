@@ -17,7 +17,7 @@ class TemplateOptions:
     """The destination files of all templates that share this template's `pkiCert` certificates, including its own."""
     left_delimiter: str = ""
     right_delimiter: str = ""
-    error_on_missing_key: bool = False
+    error_on_missing_key: bool | None = None
     function_denylist: Collection[str] = ()
     sandbox_path: str = ""
 

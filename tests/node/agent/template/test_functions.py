@@ -100,8 +100,11 @@ def test_function_denylist_supports_wildcards():
 @pytest.mark.integration
 def test_generated_templates_render_or_raise_a_template_error():
     texts = [generate(seed) for seed in range(2500) for generate in (generate_template, generate_damaged_template)]
-    rendered = sum(isinstance(render_or_fail(text), bytes) for text in texts)
-    assert 2000 < rendered < 4000
+    outputs = {text: render_or_fail(text, error_on_missing_key=False) for text in texts}
+    assert 2000 < sum(isinstance(outputs[text], bytes) for text in texts) < 4000
+    guarded_outputs = {text: output for text in texts if isinstance(output := render_or_fail(text), bytes)}
+    assert len(guarded_outputs) > 1000
+    assert guarded_outputs.items() <= outputs.items()
 
 
 @pytest.mark.integration

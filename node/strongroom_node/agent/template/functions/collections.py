@@ -17,6 +17,7 @@ from strongroom_node.gotemplate.values import (
     StringList,
     Unsigned,
     is_integer,
+    is_untyped_nil,
     sort_items,
 )
 
@@ -91,7 +92,7 @@ def _merge(target: dict[str, Any], source: dict[str, Any], *, override: bool, de
         current = target.get(key)
         if current and isinstance(current, dict) and isinstance(value, dict):
             _merge(current, value, override=override, depth=depth + 1)
-        elif override or (not current and value is not None):
+        elif override or (not current and not is_untyped_nil(value)):
             target[key] = value
     return target
 
@@ -191,7 +192,7 @@ def _build_deep_key(value: Any) -> Hashable:
         return type(value), tuple(map(_build_deep_key, value))
     if isinstance(value, dict):
         return type(value), frozenset(zip(value, map(_build_deep_key, value.values()), strict=True))
-    return type(value), value
+    return None if is_untyped_nil(value) else (type(value), value)
 
 
 def _build_list(*items: Any) -> list[Any]:
@@ -265,7 +266,7 @@ def _drop_items(items: Any, *excluded: Any) -> list[Any]:
 
 
 def _has_item(item: Any, items: Any) -> bool:
-    return items is not None and _build_deep_key(item) in map(_build_deep_key, _check_list(items, "find has"))
+    return not is_untyped_nil(items) and _build_deep_key(item) in map(_build_deep_key, _check_list(items, "find has"))
 
 
 @ignores_collection_size
