@@ -46,7 +46,6 @@ auto_auth {
 }
 template {
   destination = "app.conf"
-  perms       = "0600"
   contents    = <<END
 password = {{ with secret "secret/team/db" }}{{ .Data.data.password }}{{ end }}
 END

@@ -19,6 +19,7 @@ SHARED_FLAG_COMMANDS_MIN = 4
 # These variables have no flag, and so no declaration.
 CLI_VARIABLES = {
     "STRONGROOM_ADDRESS_FILE": "A file in which `server` lists its listeners' URLs, for the image's health check.",
+    "STRONGROOM_TEMPLATE_PERMS": "The mode of a new file of an `agent` template without `perms`. The image sets 0644.",
     "VAULT_AUTH_GITHUB_TOKEN": "The token for `login -method=github`. It has no `BAO_` form.",
     "VAULT_CACERT_BYTES": "CA certificates as PEM text.",
     "VAULT_CLIENT_TIMEOUT": f"The request timeout; {TIMEOUT_SECONDS_DEFAULT:g}s by default.",

@@ -1,5 +1,7 @@
 """The commands of Vault's injector and CSI provider work unchanged. `make full AREA=image` repeats them in the image."""
 
+import stat
+
 import pytest
 from support.fakes.kubernetes import running_cluster_api
 from support.harness.clients.agents import Application
@@ -42,6 +44,12 @@ def test_the_init_container_writes_the_same_files_as_openbao(pod, account, tmp_p
     files = pod.run_init_container(ANNOTATION_SETS[name])
     assert files == reference.run_init_container(ANNOTATION_SETS[name])
     assert any(b"ss" in contents for contents, _ in files.values())
+
+
+@pytest.mark.parametrize("name", ["default", "config-map"])
+def test_application_under_another_user_can_read_the_injected_file(pod, name):
+    _, mode = pod.run_init_container(ANNOTATION_SETS[name])["db"]
+    assert stat.S_IMODE(mode) == 0o644
 
 
 async def test_sidecar_reuses_the_token_of_the_init_container(pod, request):

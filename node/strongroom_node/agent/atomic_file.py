@@ -28,7 +28,7 @@ class FileOptions:
     """
 
     mode: int = 0
-    new_file_mode: int = 0o644
+    new_file_mode: int = 0o600
     user: str = ""
     group: str = ""
     preserve_owner: bool = False

@@ -31,6 +31,7 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first_write: boo
     if config.destination:
         options = FileOptions(
             mode=config.perms,
+            new_file_mode=config.default_perms or (0o640 if config.group else 0o600),
             user=config.user,
             group=config.group,
             preserve_owner=True,

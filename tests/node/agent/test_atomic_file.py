@@ -19,7 +19,7 @@ def get_mode(path: Path) -> int:
 def test_new_file_is_created_with_its_parent_directories_and_the_default_mode(tmp_path):
     path = tmp_path / "a" / "b" / "file"
     assert replace_file(path, b"one", FileOptions())
-    assert (path.read_bytes(), get_mode(path)) == (b"one", 0o644)
+    assert (path.read_bytes(), get_mode(path)) == (b"one", 0o600)
 
 
 def test_parent_directories_are_not_created_if_create_directories_is_false(tmp_path):

@@ -28,6 +28,12 @@ def test_a_denylist_entry_that_disables_nothing_is_reported(load):
     assert "entry 3 of function_denylist matches no function" in notice
 
 
+@pytest.mark.parametrize("text", ["rw", "0649", "4755"])
+def test_invalid_default_file_mode_is_rejected(load, text):
+    (error,) = load(format_template(), STRONGROOM_TEMPLATE_PERMS=text).errors
+    assert error.startswith("STRONGROOM_TEMPLATE_PERMS must be an octal file mode")
+
+
 def test_skipping_certificate_verification_is_reported(load):
     (notice,) = load(format_template(), VAULT_SKIP_VERIFY="true").notices
     assert "certificate is not verified" in notice

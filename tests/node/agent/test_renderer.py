@@ -28,6 +28,28 @@ async def test_each_secret_change_is_rendered_through_the_watch(app):
     assert stat.S_IMODE((app.directory / "out/a").stat().st_mode) == 0o400
 
 
+@pytest.mark.parametrize(
+    ("setting", "variable", "existing_mode", "mode"),
+    [
+        ("", "", None, 0o600),
+        (f'group = "{os.getegid()}"', "", None, 0o640),
+        ("", "0644", None, 0o644),
+        ('perms = "0400"', "0644", None, 0o400),
+        ("", "", 0o644, 0o644),
+        ("", "0644", 0o600, 0o600),
+    ],
+)
+async def test_new_file_is_private_unless_a_setting_shares_it(app, setting, variable, existing_mode, mode):
+    path = app.directory / "out"
+    if existing_mode:
+        path.touch()
+        path.chmod(existing_mode)
+    config = app.configure(app.template("out", "text", setting), "exit_after_auth = true")
+    async with running_agent(config, STRONGROOM_TEMPLATE_PERMS=variable) as agent:
+        assert await agent.task == 0
+    assert (path.read_text(), stat.S_IMODE(path.stat().st_mode)) == ("text", mode)
+
+
 async def test_listing_and_its_secrets_are_watched_for_changes(app):
     app.put("team/a", "1")
     contents = (

@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -12,6 +13,7 @@ from pathlib import Path
 from support.fakes.kubernetes import FakeCluster
 from support.harness.clients.agents import WAIT_SECONDS_MAX, Application, read
 from support.harness.polling import wait_for
+from support.servers.hosts.image import CONTAINERFILE
 from support.servers.proxies import ProxyClient, get_token, is_hit
 from support.servers.server import free_port, stop
 
@@ -222,7 +224,9 @@ class Pod:
 
 
 def create_host_pod(app: Application, jwt: str, directory: Path, binary: Path) -> Pod:
-    """Create a pod whose commands run on this host, with `binary` on the path as `vault`."""
+    """Create a pod whose commands run on this host, with `binary` on the path as `vault`, and the image's variables."""
     (directory / "bin").mkdir()
     (directory / "bin/vault").symlink_to(binary)
-    return Pod(app, jwt, directory, {"PATH": f"{directory}/bin:/usr/bin:/bin", "CHECKPOINT_DISABLE": "1"})
+    assignments = " ".join(re.findall(r"^ENV (.*)", CONTAINERFILE.read_text(), re.MULTILINE)).split()
+    environment = dict(assignment.split("=", 1) for assignment in assignments)
+    return Pod(app, jwt, directory, environment | {"PATH": f"{directory}/bin:/usr/bin:/bin", "CHECKPOINT_DISABLE": "1"})

@@ -60,7 +60,7 @@ def run_agent(binary: Path, server: Server, cases: Sequence[Case]) -> Run:
         for name, text in {**INPUT_FILES, "token": server.token, "agent.json": json.dumps(config)}.items():
             (directory / name).write_text(text)
         variables = {**ENVIRONMENT, "VAULT_ADDR": server.address, "CHECKPOINT_DISABLE": "1"}
-        variables |= {"CONSUL_HTTP_ADDR": unused, "NOMAD_ADDR": unused}
+        variables |= {"CONSUL_HTTP_ADDR": unused, "NOMAD_ADDR": unused, "STRONGROOM_TEMPLATE_PERMS": "0644"}
         process = subprocess.run(
             [binary, "agent", "-config=agent.json", "-log-format=json"],
             cwd=directory,

@@ -1,6 +1,7 @@
 """Loading of an `AgentConfig`: decode each file, merge the files in order, apply the environment, then validate."""
 
 import os
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -30,6 +31,7 @@ _AGENT_ONLY_BLOCKS: Final = frozenset({"template", "env_template", "template_con
 _PROXY_ONLY_BLOCKS: Final = frozenset({"broker"})
 _IGNORED_SETTINGS: Final = frozenset({"disable_mlock", "default_max_request_duration", "cluster_name"})
 """Settings that Vault's agent shares with its server and does not use."""
+_PERMS_VARIABLE: Final = "STRONGROOM_TEMPLATE_PERMS"
 _UNSUPPORTED_SINK_PREFIXES: Final = ("circonus_", "stackdriver_")
 _IGNORED_TELEMETRY_PREFIXES: Final = (
     *_UNSUPPORTED_SINK_PREFIXES,
@@ -168,6 +170,13 @@ class _Merger:
                     self._fields[name] = parse_subsystems(assignment[1].split(","))
                 except ValueError as error:
                     self.errors.append(f"{assignment[0]}: {error}")
+        perms = self._environ.get(_PERMS_VARIABLE) or "0"
+        if re.fullmatch("0?[0-7]{1,3}", perms):
+            self._fields["templates"] = tuple(
+                replace(template, default_perms=int(perms, 8)) for template in self._fields.get("templates", ())
+            )
+        else:
+            self.errors.append(f"{_PERMS_VARIABLE} must be an octal file mode, such as 0644")
 
     def _move_cache_settings(self, config: AgentConfig) -> AgentConfig:
         """Move the proxy settings that older configurations have in `cache` to `api_proxy`."""

@@ -180,8 +180,8 @@ class TemplateConfig:
     create_dest_dirs: bool = setting(values.read_boolean, default=True)
     """Create missing directories at each write."""
     perms: int = setting(agent_values.read_file_mode, 0)
-    """The file's mode; 0 selects that of the existing file, or 0644. Set it and `user` if other users can create files
-    in the directory."""
+    """The file's mode; 0 keeps that of the existing file. A new file then gets 0600, or 0640 if `group` is set, or 0644
+    in the container image. Set it and `user` if other users can create files in the directory."""
     user: str = setting(values.read_string, "", aliases=("uid",))
     """The name or ID of the file's owner; by default that of the existing file."""
     group: str = setting(values.read_string, "", aliases=("gid",))
@@ -193,6 +193,8 @@ class TemplateConfig:
     wait: Wait | None = None
     command: CommandConfig | None = None
 
+    default_perms: int = 0
+    """The value of STRONGROOM_TEMPLATE_PERMS: the mode of a new file without `perms`."""
     variable: str = ""
     location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
     contents_location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)

@@ -40,7 +40,6 @@ function formatFolderTemplate({ mount, path, apiPath }) {
 const formatTemplate = (secret) => `
 template {
   destination = "secrets.json"
-  perms       = "0600"
   contents    = <<EOT
 ${secret.apiPath.endsWith("/") ? formatFolderTemplate(secret) : formatSecretTemplate(secret)}
 EOT
