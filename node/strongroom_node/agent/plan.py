@@ -1,6 +1,7 @@
 """Everything that the agent reads and checks before it starts. `-check` stops after this step."""
 
 import codecs
+from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import SplitResult
 
@@ -10,7 +11,9 @@ from strongroom_node.agent.config.load import load_config
 from strongroom_node.agent.config.schema import AgentConfig
 from strongroom_node.agent.options import AgentOptions, apply_overrides, build_settings
 from strongroom_node.agent.template.evaluation import match_functions
+from strongroom_node.agent.template.functions.external import DEPENDENCY_FUNCTIONS
 from strongroom_node.agent.template_source import LoadedTemplate, load_templates
+from strongroom_node.spelling import find_intended_name
 from strongroom_node.telemetry.log import LogSettings, parse_level
 from strongroom_node.telemetry.log_format import FORMATS
 
@@ -52,9 +55,13 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
     if settings.skip_verify:
         notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
-    notices += _find_unmatched_denylist_patterns(config)
-    notices += [
-        f"{template.config.source} is UTF-16, so it is copied without being rendered; save it as UTF-8"
+    for message, pattern in _iter_unmatched_denylist_patterns(config):
+        if name := find_intended_name(pattern, DEPENDENCY_FUNCTIONS):  # these reach the host or the server
+            errors.append(f"{message}; did you mean {name}?")
+        else:
+            notices.append(message)
+    errors += [
+        f"{template.config.source} is UTF-16, so it would be copied without being rendered; save it as UTF-8"
         for template in templates
         if _is_utf16(template.source)
     ]
@@ -65,13 +72,13 @@ def _is_utf16(source: bytes) -> bool:
     return source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"{\0{" in source
 
 
-def _find_unmatched_denylist_patterns(config: AgentConfig) -> list[str]:
-    return [
-        f"{template.location}: entry {number} of function_denylist matches no function that can be disabled"
-        for template in (*config.templates, *config.env_templates)
-        for number, pattern in enumerate(template.function_denylist, 1)
-        if not match_functions(pattern)
-    ]
+def _iter_unmatched_denylist_patterns(config: AgentConfig) -> Iterator[tuple[str, str]]:
+    """Yield a message and the pattern for each entry that disables nothing, such as a function for Consul."""
+    for template in (*config.templates, *config.env_templates):
+        for number, pattern in enumerate(template.function_denylist, 1):
+            if not match_functions(pattern):
+                problem = f"entry {number} of function_denylist matches no function that can be disabled"
+                yield f"{template.location}: {problem}", pattern
 
 
 def _is_own_listener(server: SplitResult, config: AgentConfig) -> bool:

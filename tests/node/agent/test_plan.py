@@ -23,9 +23,20 @@ def load(tmp_path, monkeypatch):
 
 
 def test_a_denylist_entry_that_disables_nothing_is_reported(load):
-    (notice,) = load(format_template(more='function_denylist = ["plugin", "sprig_*", "writetofile"]')).notices
+    (notice,) = load(format_template(more='function_denylist = ["plugin", "sprig_*", "service"]')).notices
     assert notice.startswith("agent.hcl:4")
     assert "entry 3 of function_denylist matches no function" in notice
+
+
+@pytest.mark.parametrize(("entry", "name"), [("writetofile", "writeToFile"), ("plugins", "plugin"), ("files", "file")])
+def test_misspelled_denylist_entry_is_rejected(load, entry, name):
+    (error,) = load(format_template(more=f'function_denylist = ["{entry}"]')).errors
+    assert error.endswith(f"matches no function that can be disabled; did you mean {name}?")
+
+
+@pytest.mark.parametrize("entry", ["sprig_expandenv", "sprig_getHostByName", "key", "nomadVar", "tree", "slice"])
+def test_denylist_entry_for_a_function_of_vault_is_accepted(load, entry):
+    assert not load(format_template(more=f'function_denylist = ["{entry}"]')).errors
 
 
 @pytest.mark.parametrize("text", ["rw", "0649", "4755"])
@@ -62,10 +73,10 @@ def test_only_unused_telemetry_settings_cause_a_warning(load):
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
-def test_utf16_template_causes_a_warning(load, tmp_path, encoding):
+def test_utf16_template_is_rejected(load, tmp_path, encoding):
     (tmp_path / "a.tpl").write_text('{{ env "A" }}', encoding)
     plan = load('template {\n source = "a.tpl"\n destination = "out"\n}')
-    assert (plan.errors, "a.tpl is UTF-16" in str(*plan.notices)) == ((), True)
+    assert "a.tpl is UTF-16" in str(*plan.errors)
 
 
 def test_template_error_for_a_key_with_a_dash_suggests_the_index_function(load):

@@ -8,7 +8,6 @@ from strongroom_client.common.variable_names import describe_variable
 from strongroom_node.agent.config.blocks import decode_fields, find_block, list_blocks, read_type
 from strongroom_node.agent.config.methods import METHODS, REPLACEMENTS, explain_unsupported
 from strongroom_node.agent.config.schema import AutoAuthConfig, MethodConfig, SinkConfig, SinkFile
-from strongroom_node.agent.config.values import warn_about_file_mode
 from strongroom_node.config.decode import decode_block
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
@@ -84,7 +83,6 @@ def _decode_sink(block: Block, collector: NoticeCollector, environ: Mapping[str,
     file_fields: dict[str, Any] = {}
     for config in list_blocks(block.body, "config"):
         file_fields |= decode_fields(SinkFile, config.body, collector)
-        warn_about_file_mode(config.body, "mode", collector)
     sink = SinkConfig(**fields, file=SinkFile(**file_fields), location=collector.locate(block.position))
     if sink.aad_env_var:
         sink = replace(sink, aad=environ.get(sink.aad_env_var, ""))

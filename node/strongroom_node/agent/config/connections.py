@@ -62,6 +62,9 @@ def decode_agent_listener(block: Block, collector: NoticeCollector) -> AgentList
     config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), collector)
     if config.tls_pki_path:
         raise HCLError(block.position, "tls_pki_path is supported only in a server listener; use tls_cert_file")
+    if config.chroot_namespace:
+        hint = "remove it, and give the clients tokens of that namespace"
+        raise HCLError(block.position, "chroot_namespace confines only the clients of a server's listener", hint)
     for item in block.body.items:
         if item.name.lower().startswith(_SERVER_LISTENER_SETTINGS):
             collector.warn(f"{item.name} has an effect only in a server's listener", item.position)

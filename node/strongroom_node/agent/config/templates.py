@@ -45,7 +45,6 @@ _IGNORED_COMMAND_SETTINGS: Final = ("enabled", "kill_signal", "kill_timeout", "r
 def decode_template(block: Block, collector: NoticeCollector) -> TemplateConfig:
     """Decode a `template` block. Raises HCLError."""
     fields = decode_strictly(_TEMPLATE_READERS, block.body, collector, ("exec", "wait"))
-    agent_values.warn_about_file_mode(block.body, "perms", collector)
     command = CommandConfig(**{name: fields.pop(name) for name in ("command", "timeout") if name in fields})
     for exec_block in list_blocks(block.body, "exec"):
         command = _decode_command(exec_block, command, collector)

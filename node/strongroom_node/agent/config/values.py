@@ -7,8 +7,7 @@ from typing import Final, Literal, TypeAlias
 
 from strongroom_node import hcl
 from strongroom_node.config import values
-from strongroom_node.config.report import ConfigNotice, NoticeCollector
-from strongroom_node.hcl import HCLError, ListValue, ObjectValue, Value
+from strongroom_node.hcl import HCLError, ListValue, Value
 
 AutoAuthTokenMode: TypeAlias = Literal["never", "if_missing", "force"]
 """When the proxy adds the auto-auth token to a request."""
@@ -27,35 +26,21 @@ def read_file_mode(name: str, value: Value) -> int:
     """Read a file mode: an octal string, or a number such as `0644` in HCL and `420` in JSON.
 
     Vault reads `644` as decimal and creates a file with mode 0204. This function reads such a number as octal if
-    its decimal value exceeds 511 (0o777), or if only the octal value is a plausible mode, as for `400`.
+    its decimal value exceeds 511 (0o777), or if only the octal value is a plausible mode, as for `400`. It rejects a
+    number such as `500`, whose decimal value would let every user read the file.
     """
     if isinstance(value, hcl.Literal) and value.kind is hcl.Kind.NUMBER:
         number = values.read_integer(name, value)
-        if (
-            _AMBIGUOUS_MODE.fullmatch(value.text)
-            and _is_plausible_mode(int(value.text, 8))
-            and not _is_plausible_mode(number)
-        ):
-            return int(value.text, 8)
         if 0 <= number <= _PERMISSION_BITS:
-            return number
+            octal = int(value.text, 8) if _AMBIGUOUS_MODE.fullmatch(value.text) else number
+            if number != octal and _is_plausible_mode(number) == _is_plausible_mode(octal):
+                hint = f'write "{octal:04o}", or "{number:04o}" as Vault reads it'
+                raise HCLError(value.position, f"{name} = {value.text} could be octal or decimal", hint)
+            return octal if _is_plausible_mode(octal) else number
     mode = values.read_file_mode(name, value)
     if mode > 0o7777:
         raise HCLError(value.position, f"{name} must be an octal file mode")
     return mode
-
-
-def warn_about_file_mode(body: ObjectValue, name: str, collector: NoticeCollector) -> None:
-    """Warn if a mode was read as decimal although its author may have meant octal."""
-    for item in body.items:
-        value = item.value
-        if item.name.lower() != name or not isinstance(value, hcl.Literal) or not _AMBIGUOUS_MODE.fullmatch(value.text):
-            continue
-        mode, octal = read_file_mode(name, value), int(value.text, 8)
-        if mode != octal and (_is_plausible_mode(octal) or not _is_plausible_mode(mode)):
-            text = f"{name} = {value.text} is parsed as decimal, which results in mode {mode:04o}"
-            hint = f'write "{mode:04o}" or "{octal:04o}"'
-            collector.notices.append(ConfigNotice(text, collector.locate(item.position), hint))
 
 
 def _is_plausible_mode(mode: int) -> bool:

@@ -139,21 +139,33 @@ def test_no_secret_is_in_the_repr(load):
     assert "MARKED" not in repr(config)
 
 
+def format_modes(written):
+    template = f'template {{\n contents = "a"\n destination = "out"\n perms = {written}\n}}'
+    return with_sink(f'config = {{\n path = "a"\n mode = {written}\n}}') + template
+
+
 @pytest.mark.parametrize(
-    ("written", "mode", "is_doubtful"),
+    ("written", "mode"),
     [
-        *((written, int(written, 8), False) for written in ("400", "440", "444", "550", "644", "0400")),
-        *((str(mode), mode, False) for mode in (0o400, 0o440, 0o444, 0o500, 0o604, 0o640, 0o644, 0o660, 0o770)),
-        ("500", 0o764, True),
-        ("200", 0o310, True),
-        ("40", 0o050, True),
+        *((written, int(written, 8)) for written in ("0", "400", "440", "444", "550", "644", "0400", "0200")),
+        *((str(mode), mode) for mode in (0o400, 0o440, 0o444, 0o500, 0o604, 0o640, 0o644, 0o660, 0o770)),
+        ('"500"', 0o500),
     ],
 )
-def test_numeric_file_mode_is_parsed_and_warns_if_it_looks_mistaken(load, written, mode, is_doubtful):
-    template = f'template {{\n contents = "a"\n destination = "out"\n perms = {written}\n}}'
-    loaded = load(with_sink(f'config = {{\n path = "a"\n mode = {written}\n}}') + template)
+def test_numeric_file_mode_is_parsed(load, written, mode):
+    loaded = load(format_modes(written))
     assert (loaded.config.auto_auth.sinks[0].file.mode, loaded.config.templates[0].perms) == (mode, mode)
-    assert [f"results in mode {mode:04o}" in str(notice) for notice in loaded.notices] == [True] * 2 * is_doubtful
+
+
+@pytest.mark.parametrize(("written", "decimal_mode"), [("500", "0764"), ("200", "0310"), ("40", "0050")])
+def test_file_mode_that_could_be_octal_or_decimal_is_rejected(load, written, decimal_mode):
+    hint = f'write "{written:0>4}", or "{decimal_mode}" as Vault reads it'
+    assert [error.endswith(hint) for error in load(format_modes(written)).errors] == [True, True]
+
+
+def test_listener_with_a_chroot_namespace_is_rejected(load):
+    (error,) = load(LISTENER.replace("}", 'chroot_namespace = "team"\n}')).errors
+    assert "chroot_namespace confines only the clients of a server's listener" in error
 
 
 @pytest.mark.parametrize(
