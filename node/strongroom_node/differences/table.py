@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from strongroom_node.differences import api, cluster, engines, limits, logins, policies
+from strongroom_node.differences import api, clients, cluster, engines, limits, logins, policies
 from strongroom_node.differences.row import Difference, Effect
 from strongroom_node.sdk.mount import Mount
 
@@ -14,6 +14,7 @@ _MODULES: Final = {
     "Secrets engines": engines,
     "Names and requests": api,
     "Cluster, seals and audit": cluster,
+    "CLI and agent": clients,
 }
 SECTIONS: Final = {
     title: {name: row for name, row in vars(module).items() if isinstance(row, Difference)}

@@ -44,8 +44,8 @@ def normalize_error(text: str) -> str:
     return f"{line}:{column}: {message}" if message.startswith("executing") else f"{line}: {message}"
 
 
-def run_agent(binary: Path, server: Server, cases: Sequence[Case]) -> Run:
-    """Render templates into out/. The first one that fails ends the run."""
+def run_agent(binary: Path, server: Server, cases: Sequence[Case], *, default_perms: str = "0644") -> Run:
+    """Render templates into out/, by default with Vault's file mode. The first one that fails ends the run."""
     config = {
         "vault": {"address": server.address},
         "auto_auth": {"method": [{"type": "token_file", "config": {"token_file_path": "token"}}]},
@@ -60,7 +60,7 @@ def run_agent(binary: Path, server: Server, cases: Sequence[Case]) -> Run:
         for name, text in {**INPUT_FILES, "token": server.token, "agent.json": json.dumps(config)}.items():
             (directory / name).write_text(text)
         variables = {**ENVIRONMENT, "VAULT_ADDR": server.address, "CHECKPOINT_DISABLE": "1"}
-        variables |= {"CONSUL_HTTP_ADDR": unused, "NOMAD_ADDR": unused, "STRONGROOM_TEMPLATE_PERMS": "0644"}
+        variables |= {"CONSUL_HTTP_ADDR": unused, "NOMAD_ADDR": unused, "STRONGROOM_TEMPLATE_PERMS": default_perms}
         process = subprocess.run(
             [binary, "agent", "-config=agent.json", "-log-format=json"],
             cwd=directory,
