@@ -9,10 +9,6 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.lookup import find_similar_names
 
-KV_V2_PREFIXES: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys", "config")
-"""The path prefixes of KV version 2. Secrets are stored under the first two."""
-
-
 CAPABILITIES: Final = "create, read, update, patch, delete, list, scan, sudo, subscribe, recover, deny"
 """The capabilities that a policy can grant on a path. A test compares them with the server's."""
 

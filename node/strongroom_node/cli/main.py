@@ -206,9 +206,12 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         print_note("\nCheck the credentials and the second factor. The user may also be locked out or disabled.")
     elif not context.resolve_token():
         print_note(f'\nNo token was sent. To log in: "{program} login"')
-        if name == "operator generate-root":
+        if name in {"operator generate-root", "operator rekey"}:
+            family = name.removeprefix("operator ")
+            if family == "generate-root" and context.flags.get_bool("dr-token"):
+                family = "generate-operation-token"
             print_note(
-                'If you cannot log in, add "generate-root" to enable_unauthenticated_access on the active node,'
+                f'If you cannot log in, add "{family}" to enable_unauthenticated_access on the active node,'
                 " and reload it."
             )
     elif not name.startswith("token "):

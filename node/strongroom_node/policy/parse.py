@@ -3,7 +3,6 @@
 import base64
 import binascii
 import json
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -40,8 +39,6 @@ _PATH_KEYS: Final = frozenset(
         *_CONDITION_KEYS,
     }
 )
-_LITERAL_STAR: Final = re.compile(r"\*(?=/|\*$)")
-"""A `*` that is meant as a wildcard. One before other text may be a real name, as in `certs/*.example.com`."""
 
 
 class PolicyInvalid(ValueError):
@@ -74,32 +71,6 @@ def parse_policy(name: str, text: str) -> Policy:
         return _enforce_limits(Policy(name, rules, text, tuple(invalid_conditions)))
     except (hcl.HCLError, _ParseError) as error:
         raise PolicyInvalid(str(error)) from None
-
-
-def list_policy_mistakes(policy: Policy) -> list[str]:
-    """Describe each invalid condition, and each restriction whose path has a `*` that is no wildcard.
-
-    A write rejects these. The parser does not, because a stored policy must keep working.
-    """
-    ineffective_rules = (rule for rule in policy.rules if _LITERAL_STAR.search(rule.path) and _is_restricting(rule))
-    return [*policy.invalid_conditions, *map(_describe_literal_star, ineffective_rules)]
-
-
-def _is_restricting(rule: PathRule) -> bool:
-    """Return whether a caller could do more without the rule. Any other rule that matches nothing only denies."""
-    limits = (rule.min_wrapping_ttl, rule.max_wrapping_ttl, rule.page_limit, rule.list_filter)
-    constraints = (rule.allowed_parameters, rule.denied_parameters, rule.required_parameters)
-    return rule.is_restriction or any(limits) or any(constraints)
-
-
-def _describe_literal_star(rule: PathRule) -> str:
-    intended_path = re.sub(r"(?<![^/])[^/*]*+\*[^/]*+(?=/)", "+", rule.path)
-    if intended_path.endswith("*"):
-        intended_path = intended_path.rstrip("*") + "*"
-    return (
-        f"path {_quote_string(rule.path)} restricts nothing, because * is a wildcard only at the end;"
-        f" + matches one whole segment, as in {_quote_string(intended_path)}"
-    )
 
 
 def _enforce_limits(policy: Policy) -> Policy:

@@ -65,7 +65,7 @@ def parse_password_policy(text: str) -> PasswordPolicy:
             _parse_integer(tree, "length"), tuple(_parse_rules(tree)), tuple(_iter_unknown_keys(tree))
         )
     except hcl.HCLError as error:
-        raise PasswordPolicyInvalid(f"invalid password policy: {error}{error.hint}") from None
+        raise PasswordPolicyInvalid(f"invalid password policy: {error}") from None
     reasons = list(_find_errors(policy))
     if reasons:
         raise PasswordPolicyInvalid("invalid password policy: " + format_multierror(*reasons))

@@ -18,7 +18,8 @@ from strongroom_node.policy.acl_cache import (
     StoredPolicy,
 )
 from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS, DEFAULT_TEXT, IMMUTABLE_POLICIES, INTERNAL_POLICIES
-from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text, list_policy_mistakes, parse_policy
+from strongroom_node.policy.mistakes.rules import list_policy_mistakes
+from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text, parse_policy
 from strongroom_node.policy.password import (
     DEFAULT_POLICY,
     PasswordGenerator,

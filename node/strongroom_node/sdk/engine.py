@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from strongroom_node.sdk.deprecation import renamed_fields
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.records import RecordCheck
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.system import SystemView

@@ -35,7 +35,8 @@ This declares two paths: `roles` lists names with pagination, and `roles/<name>`
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from operator import attrgetter
 from types import UnionType
@@ -47,6 +48,7 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields, renamed_members, renamed_parameters
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
 from strongroom_node.sdk.path import Handler, Hints, Path
 from strongroom_node.sdk.request import Request
@@ -292,6 +294,30 @@ class Records(Generic[T]):
         if self._view(engine).prefix + self.prefix + self.key(request) not in request.written:
             raise NotFound
         return None
+
+
+@dataclass(frozen=True, slots=True)
+class RecordCheck(Generic[T]):
+    """A validation that every write of a record type passes. `operator health` lists the stored records that fail it.
+
+    `path` is the API path within the mount, up to the record's name. `validate` is the function that the write calls.
+    It raises BadRequest with a message that contains no secret.
+    """
+
+    path: str
+    records: Records[T]
+    validate: Callable[[T, Mount], None]
+
+    async def iter_rejections(self, view: StorageView, mount: Mount) -> AsyncIterator[tuple[str, str]]:
+        """Yield the API path and the error of each record in the mount's view that fails the validation."""
+        prefix = self.records.prefix
+        async for key in iter_time_sliced(view.list_page(prefix) if prefix.endswith("/") else ("",)):
+            if (packed := view.get(prefix + key)) is None:  # `Records.get` would fill the cache
+                continue
+            try:
+                self.validate(self.records.decode(packed), mount)
+            except BadRequest as error:
+                yield self.path + self.records.decode_name(key), str(error)
 
 
 def with_whole_seconds(data: dict[str, Any]) -> dict[str, Any]:

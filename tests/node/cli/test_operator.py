@@ -484,7 +484,20 @@ def test_join_rejects_a_path_in_place_of_pem(strongroom, vault: FakeVault, tmp_p
     assert [request.json["leader_ca_cert"] for request in vault.requests] == ["-----BEGIN CERTIFICATE-----\n"]
 
 
-def test_generate_root_without_a_token_names_the_setting_that_allows_it(strongroom, vault) -> None:
+@pytest.mark.parametrize(
+    ("arguments", "path", "family"),
+    [
+        (["generate-root"], "generate-root/attempt", "generate-root"),
+        (
+            ["generate-root", "-dr-token"],
+            "replication/dr/secondary/generate-operation-token/attempt",
+            "generate-operation-token",
+        ),
+        (["rekey"], "rekey/init", "rekey"),
+    ],
+)
+def test_ceremony_without_a_token_names_the_setting_that_allows_it(strongroom, vault, arguments, path, family) -> None:
     for method in ("GET", "PUT"):
-        vault.add_response(method, "sys/generate-root/attempt", {"errors": ["permission denied"]}, status=403)
-    assert "enable_unauthenticated_access" in strongroom("operator", "generate-root", "-init", VAULT_TOKEN="").err
+        vault.add_response(method, f"sys/{path}", {"errors": ["permission denied"]}, status=403)
+    outcome = strongroom("operator", *arguments, "-status", VAULT_TOKEN="")
+    assert f'add "{family}" to enable_unauthenticated_access' in outcome.err

@@ -2,13 +2,16 @@
 
 import pytest
 from msgspec.structs import replace
+from support.harness.catalog import list_paths
 from support.harness.namespaces import create_namespaces
 from support.harness.node import running_node
 from support.harness.polling import wait_until
 from support.harness.problems import read_problems
 from support.harness.raft_node import Body, running_raft_node
 
-from strongroom_node.policy.parse import list_policy_mistakes, parse_policy
+from strongroom_node.policy.mistakes.kv_paths import KV_V2_PREFIXES
+from strongroom_node.policy.mistakes.rules import list_policy_mistakes
+from strongroom_node.policy.parse import parse_policy
 from strongroom_node.sdk.errors import BadRequest
 
 SNAPSHOT = "sys/storage/raft/snapshot"
@@ -120,6 +123,15 @@ async def test_stored_mistake_keeps_working_and_is_a_note_until_it_is_corrected(
     assert not await read_problems(node.core, "record_rejected")
 
 
+async def test_denial_without_data_in_kv_version_2_is_a_note(node):
+    await node.policy("lost", f'path "secret/shop/*" {{ {DENY} }}')
+    await node.policy("both", f'path "secret/shop/*" {{ {DENY} }}\npath "secret/data/shop/*" {{ {DENY} }}')
+    await node.policy("grant", f'path "secret/shop/*" {{ {READ} }}\npath "sys/*" {{ {DENY} }}')
+    (note,) = await read_problems(node.core, "record_rejected")
+    assert note["subject"] == "sys/policies/acl/lost"
+    assert note["summary"].endswith("Did you mean secret/data/shop/*?")
+
+
 async def test_stored_mistake_of_a_namespace_is_a_note(node):
     await create_namespaces(node, "team")
     tree = node.core.namespaces
@@ -147,3 +159,10 @@ async def test_stored_role_of_an_auth_method_is_a_note_also_after_a_restore(tmp_
         (note,) = await read_problems(node.core, "record_rejected")
     assert (note["mount"], note["subject"]) == ("auth/approle/", "auth/approle/role/once")
     assert "token_num_uses" in note["summary"]
+
+
+async def test_known_prefixes_are_those_of_kv_version_2(node):
+    routes = [
+        url.split("/")[1] for url, path in list_paths(node) if url.startswith("secret/") and not path.accepts_any_fields
+    ]
+    assert sorted(set(routes)) == list(KV_V2_PREFIXES)

@@ -190,6 +190,7 @@ async def test_long_policy_is_not_recompiled_for_a_request_to_a_case_insensitive
 )
 async def test_long_policy_is_compiled_off_the_event_loop_on_paths_without_an_acl_check(operation, path, data):
     async with running_node() as node:
+        node.core.seal_manager.access.configure(["generate-root"])
         await node.policy("long", POLICY)
         token, chunks = await node.token("long"), None
         if path == "sys/capabilities":

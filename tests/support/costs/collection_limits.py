@@ -214,7 +214,7 @@ OTHER_SITES = {
         "backup/log_archive/drill:results_tx"
     ),
     "a background scan of the active node paces itself over the names": (
-        "runtime/problems/rejected_records:view sdk/internal/_record_check:prefix"
+        "runtime/problems/rejected_records:view sdk/records:prefix"
     ),
     "an external plugin lists its own keys": (
         "plugin_host/backend/callbacks:prefix plugin_host/backend/storage:_LONG_PREFIX "

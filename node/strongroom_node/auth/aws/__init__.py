@@ -4,8 +4,8 @@ from strongroom_node.auth.aws import config, documents, lists, login, roles, tag
 from strongroom_node.auth.aws.engine import ROLES, AWSAuthEngine
 from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing._token_limits import validate_token_uses
+from strongroom_node.sdk.records import RecordCheck
 from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(

@@ -4,8 +4,8 @@ from strongroom_node.auth.cert import config, login, revocation, roles
 from strongroom_node.auth.cert.engine import CertEngine
 from strongroom_node.auth.cert.records import ROLES
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing._token_limits import validate_token_uses
+from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="cert",

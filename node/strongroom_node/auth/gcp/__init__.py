@@ -5,8 +5,8 @@ from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import ROLES
 from strongroom_node.sdk.cloud.gcp import mount as gcp_mount
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing._token_limits import validate_token_uses
+from strongroom_node.sdk.records import RecordCheck
 from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(

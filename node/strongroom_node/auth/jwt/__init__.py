@@ -4,8 +4,8 @@ from strongroom_node.auth.jwt import config, login, oidc, pages, roles
 from strongroom_node.auth.jwt.engine import JWTEngine
 from strongroom_node.auth.jwt.record import CONFIG, ROLES
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing._token_limits import validate_token_uses
+from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="jwt",

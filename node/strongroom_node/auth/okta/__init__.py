@@ -3,8 +3,8 @@
 from strongroom_node.auth.okta import config, login, mappings
 from strongroom_node.auth.okta.engine import CONFIG, OktaEngine
 from strongroom_node.sdk.api import EngineType
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing._token_limits import validate_token_uses
+from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="okta",

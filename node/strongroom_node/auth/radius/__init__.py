@@ -3,8 +3,8 @@
 from strongroom_node.auth.radius import config, login, users
 from strongroom_node.auth.radius.engine import CONFIG, RADIUSEngine
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing._token_limits import validate_token_uses
+from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="radius",

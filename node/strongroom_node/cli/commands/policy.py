@@ -44,7 +44,7 @@ def _read_policy(context: Context) -> int:
 
 
 def _write_policy(context: Context) -> int:
-    from strongroom_node.cli.commands.policy_paths import find_misplaced_rules  # loads the HCL parser
+    from strongroom_node.policy.mistakes.kv_paths import find_misplaced_rules  # loads the HCL parser
 
     path = context.arguments[1]
     if path == "-":
@@ -59,7 +59,9 @@ def _write_policy(context: Context) -> int:
         raise UsageFailed(f"The policy in {source} is blank. To store one without rules, write a comment.")
     name = _normalize_name(context)
     error_prefix = f"Error uploading policy {name}"
-    misplaced_rules = list(find_misplaced_rules(rules, list_visible_engines(context, error_prefix)))
+    engines = list_visible_engines(context, error_prefix)
+    kv_mounts = {path for path, entry in engines.items() if str((entry.get("options") or {}).get("version")) == "2"}
+    misplaced_rules = list(find_misplaced_rules(rules, kv_mounts))
     if errors := [rule.message for rule in misplaced_rules if rule.loses_restriction]:
         raise UsageFailed("\n".join([f"{error_prefix}: {_LOST_RESTRICTION_MESSAGE}", *errors]))
     try:

@@ -9,9 +9,8 @@ import msgspec
 from strongroom_node.engines.aws.engine import ROLES, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, KeyValue, StringList, Text, Unsupported
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.records import RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Request
 
 IAM_USER: Final = "iam_user"

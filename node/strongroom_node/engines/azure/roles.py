@@ -17,7 +17,7 @@ from strongroom_node.engines.azure.lookups import resolve_role
 from strongroom_node.engines.azure.role_fields import FIELDS, describe_role, update_role
 from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.errors import BadRequest, RequestError, UpstreamFailed
-from strongroom_node.sdk.internal._record_check import RecordCheck
+from strongroom_node.sdk.records import RecordCheck
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.rotation import root as root_rotation

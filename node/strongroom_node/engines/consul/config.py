@@ -16,8 +16,8 @@ from strongroom_node.engines.consul.engine import (
 )
 from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebRequestFailed, apply_request_fields
 from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
+from strongroom_node.sdk.records import RecordCheck
 
 FIELDS: Final = {
     "address": Text("Address of a Consul agent, as host:port or unix://PATH.", required=True, common=True),

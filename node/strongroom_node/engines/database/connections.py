@@ -35,11 +35,10 @@ from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
 from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
+from strongroom_node.sdk.records import RecordCheck, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import RotationTimes, select_period_or_schedule

@@ -24,10 +24,9 @@ from strongroom_node.engines.database.statements import (
 )
 from strongroom_node.sdk.errors import BadRequest, format_multierror
 from strongroom_node.sdk.fields import Duration, KeyValue, Text
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.password_policies import check_password_policy
-from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.records import RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.spelling import find_intended_name

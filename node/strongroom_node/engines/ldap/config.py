@@ -20,13 +20,12 @@ from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailabl
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.internal._recipients import require_sudo_for_new_recipients
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.ldap import settings
 from strongroom_node.sdk.ldap._tls import list_recipients, require_tls_for_certificates
 from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.password_policies import check_password_policy
-from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.records import RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import RotationTimes, select_period_or_schedule

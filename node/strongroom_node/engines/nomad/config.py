@@ -27,8 +27,8 @@ from strongroom_node.sdk.api import (
     parse_base_url,
 )
 from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
-from strongroom_node.sdk.internal._record_check import RecordCheck
 from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
+from strongroom_node.sdk.records import RecordCheck
 
 REQUIRED_STORAGE_FORMAT: Final = 4
 """The format that all nodes must support. An older node lacks this engine, and could not revoke its leases."""

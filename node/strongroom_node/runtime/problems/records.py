@@ -1,7 +1,7 @@
 """Scan all namespaces for expiring issuers and certificates, irrevocable leases, and failures of secret sync and SCIM.
 
-The scan runs on the active node, only after a write, and opens no namespace that has no SCIM client. No write adds a
-record that a write would reject, so only the hourly scan looks for those in a namespace that had none.
+The scan runs on the active node, only after a write, and opens no namespace that has no SCIM client. A record that a
+write would reject is rarely new, so only the hourly scan looks for those in a namespace that had none.
 """
 
 import asyncio

@@ -9,7 +9,9 @@ from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.policy.acl_cache import Offload
-from strongroom_node.policy.parse import PolicyInvalid, list_policy_mistakes, parse_policy
+from strongroom_node.policy.mistakes.kv_paths import find_misplaced_rules
+from strongroom_node.policy.mistakes.rules import list_policy_mistakes
+from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.policy.password import parse_password_policy
 from strongroom_node.policy.store import ACL_PREFIX, PASSWORD_PREFIX
 from strongroom_node.problems.declared import security
@@ -20,8 +22,8 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_storage.codec import unpack
 from strongroom_storage.scope import Scope
 
-_SUSPECT_TEXT: Final = re.compile(r"\*[/*\\]|control_group|mfa_methods|subscribe_event_types")
-"""Any mistake in a policy has one of these. Most policies have none, and need not be parsed."""
+_SUSPECT_TEXT: Final = re.compile(r"deny|_parameters|_ttl|_limit|_filter|control_group|mfa_methods|_event_types")
+"""Only a restriction can be a mistake. Most policies have none, and need not be parsed."""
 
 
 async def list_rejected_records(scope: Scope, table: MountTable, path: str, offload: Offload) -> list[Problem]:
@@ -36,7 +38,8 @@ async def list_rejected_records(scope: Scope, table: MountTable, path: str, offl
 
 
 async def _iter_rejections(scope: Scope, table: MountTable, offload: Offload) -> AsyncIterator[tuple[str, str, str]]:
-    async for record_path, error in _iter_policy_mistakes(scope, offload):
+    kv_mounts = {path for path, mount in table.all().items() if (mount.options or {}).get("version") == "2"}
+    async for record_path, error in _iter_policy_mistakes(scope, kv_mounts, offload):
         yield "sys/", record_path, error
     async for mount in iter_time_sliced(list(table.all().values())):
         module = (auth_registry if mount.is_auth else engine_registry).BUILTIN.get(mount.type)
@@ -49,10 +52,10 @@ async def _iter_rejections(scope: Scope, table: MountTable, offload: Offload) ->
                 yield mount.path, record_path, error
 
 
-async def _iter_policy_mistakes(scope: Scope, offload: Offload) -> AsyncIterator[tuple[str, str]]:
+async def _iter_policy_mistakes(scope: Scope, kv_mounts: set[str], offload: Offload) -> AsyncIterator[tuple[str, str]]:
     """Yield the path below `sys/` and the first mistake of each such policy."""
     async for name, text in _iter_texts(scope, ACL_PREFIX):
-        if _SUSPECT_TEXT.search(text) and (mistakes := await offload(partial(_list_mistakes, name, text))):
+        if _SUSPECT_TEXT.search(text) and (mistakes := await offload(partial(_list_mistakes, name, text, kv_mounts))):
             yield f"policies/acl/{name}", mistakes[0]
     async for name, text in _iter_texts(scope, PASSWORD_PREFIX):
         if (policy := await offload(partial(parse_password_policy, text))).unknown_keys:
@@ -66,8 +69,9 @@ async def _iter_texts(scope: Scope, prefix: str) -> AsyncIterator[tuple[str, str
             yield name, unpack(record)["text"]
 
 
-def _list_mistakes(name: str, text: str) -> list[str]:
+def _list_mistakes(name: str, text: str, kv_mounts: set[str]) -> list[str]:
     try:
-        return list_policy_mistakes(parse_policy(name, text))
+        mistakes = list_policy_mistakes(parse_policy(name, text))
     except PolicyInvalid as error:
         return [str(error)]
+    return mistakes + [rule.message for rule in find_misplaced_rules(text, kv_mounts) if rule.loses_restriction]

@@ -1,12 +1,13 @@
-"""Find the rules of a policy that omit a prefix such as `data/` below a KV version 2 mount. No I/O."""
+"""Find the rules of a policy that omit a prefix such as `data/` below a KV version 2 mount."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
-from strongroom_client.response import Body
 from strongroom_node import hcl
-from strongroom_node.cli.engines import KV_V2_PREFIXES, find_mount
+
+KV_V2_PREFIXES: Final = ("config", "data", "delete", "destroy", "detailed-metadata", "metadata", "subkeys", "undelete")
+"""The first segments of the routes of KV version 2. A test compares them with the engine's."""
 
 _CONSTRAINTS: Final = frozenset(
     {
@@ -23,14 +24,16 @@ class MisplacedRule(NamedTuple):
     loses_restriction: bool
 
 
-def find_misplaced_rules(policy: str, mounts: Mapping[str, Body]) -> Iterator[MisplacedRule]:
-    """Yield each rule that matches nothing, except a restriction that the policy repeats for the right path."""
+def find_misplaced_rules(policy: str, mounts: Collection[str]) -> Iterator[MisplacedRule]:
+    """Yield each rule that matches nothing, except a restriction that the policy repeats for the right path.
+
+    `mounts` are the paths of the KV version 2 mounts.
+    """
     restrictions = _parse_restrictions(policy)
     for path, names in restrictions.items():
-        mount = find_mount(path, mounts)
-        options = mounts[mount].get("options") if mount else None
+        mount = next((path[: slash.end()] for slash in re.finditer("/", path) if path[: slash.end()] in mounts), "")
         key = path[len(mount) :]
-        if not isinstance(options, dict) or str(options.get("version")) != "2" or _can_match_kv_v2(key):
+        if not mount or _can_match_kv_v2(key):
             continue
         intended_path = f"{mount}{'metadata' if key.endswith('/') else 'data'}/{key}"
         patterns = [pattern for pattern in restrictions if _is_match(pattern, intended_path)]
