@@ -4,6 +4,7 @@ import asyncio
 import ctypes
 import json
 import os
+import resource
 import shlex
 import shutil
 import signal
@@ -17,6 +18,8 @@ from support.harness.polling import wait_for
 from support.servers.databases.postgres import running_postgres
 from support.servers.debian import package
 from support.servers.hosts.image import built_image, missing, read_image_config
+
+from strongroom_node.process.swap import can_be_swapped
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
@@ -95,12 +98,12 @@ PROCESS_CHECKS = [
 
 
 class Container:
-    def __init__(self, image, arguments, variables, log, *, user, volumes, shares_network):
+    def __init__(self, image, arguments, variables, log, *, user, volumes, shares_network, limit):
         root, environment = image
         self.config = read_image_config()
         self.environment = environment | variables
         user, group = (user or self.config["User"]).split(":")
-        self.as_user = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups", "--no-new-privs"]
+        self.as_user = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups", limit]
         mounts = [shlex.join(["mount", "--bind", str(source), f"{root}{target}"]) for source, target in volumes]
         script = PREPARE.format(mounts="\n".join(mounts))
         network = [] if shares_network else ["--net"]
@@ -145,11 +148,19 @@ def image():
 
 @contextmanager
 def running_container(
-    image, log_path, *arguments, until="server started", user="", volumes=(), shares_network=False, **variables
+    image,
+    log_path,
+    *arguments,
+    until="server started",
+    user="",
+    volumes=(),
+    shares_network=False,
+    limit="--no-new-privs",
+    **variables,
 ):
     with log_path.open("w") as log:
         container = Container(
-            image, arguments, variables, log, user=user, volumes=volumes, shares_network=shares_network
+            image, arguments, variables, log, user=user, volumes=volumes, shares_network=shares_network, limit=limit
         )
     try:
         wait_for(lambda: container.process.poll() is not None or until in log_path.read_text(), log_path.read_text)
@@ -300,6 +311,20 @@ def test_sealed_server_is_healthy_only_while_its_listener_is_reachable(image, tm
         assert container.check_health() == 0
         container.execute("rm", "/tmp/api.sock").check_returncode()
         assert container.check_health() == 1
+
+
+@pytest.mark.parametrize("command", [["server"], GUIDE_SERVER_COMMAND])
+@pytest.mark.parametrize(("capabilities", "is_locked"), [("-all,+ipc_lock", "true"), ("-all", "false")])
+def test_server_locks_its_memory_if_the_container_has_ipc_lock(image, tmp_path, command, capabilities, is_locked):
+    if resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] == resource.RLIM_INFINITY or can_be_swapped():
+        pytest.skip("not applicable: this machine has swap, or no limit on locked memory")
+    config = json.dumps({"storage": {"inmem": {}}, "listener": {"tcp": {"tls_disable": True}}})
+    limit = f"--bounding-set={capabilities}"
+    with running_container(image, tmp_path / "log", *command, limit=limit, VAULT_LOCAL_CONFIG=config) as container:
+        assert container.check_health() == 0
+        container.execute("sh", "-c", "kill -SIGTERM $(pidof vault)")
+        assert container.process.wait(60) == 0
+    assert f"supported: true, enabled: {is_locked}" in (tmp_path / "log").read_text()
 
 
 def test_server_starts_if_the_address_file_cannot_be_written(image, tmp_path):

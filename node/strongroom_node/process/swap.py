@@ -7,7 +7,7 @@ from typing import Final
 from strongroom_node.process.cgroups import walk_up_cgroups
 
 LOCK_REMEDY: Final = (
-    "Set LimitMEMLOCK=infinity in the systemd unit, raise the container's memlock ulimit, or disable swap. If swap is"
+    "Set LimitMEMLOCK=infinity in the systemd unit, give the container IPC_LOCK, or disable swap. If swap is"
     " encrypted, or on a test machine, set disable_mlock = true."
 )
 
