@@ -8,7 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import DATABASE_CREDENTIAL_VARIABLES
 from strongroom_storage.conninfo import ConninfoInvalid, parse_parameters
@@ -17,7 +16,7 @@ _CONTAINER_DIRECTORY: Final = Path("/vault/data")
 
 
 def apply_default_storage_path(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
-    """Return the configuration with a database storage's default `path`, which is not created. Raises ConfigInvalid."""
+    """Return the configuration with a database storage's default `path` filled in. No directory is created."""
     storage = config.storage
     if storage is None or storage.type not in DATABASE_CREDENTIAL_VARIABLES or "path" in storage.settings:
         return config
@@ -31,14 +30,17 @@ def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
     if os.access(_CONTAINER_DIRECTORY, os.W_OK | os.X_OK):
         return _CONTAINER_DIRECTORY
     fingerprint = _compute_node_fingerprint(config)
-    # Up to 0.9.0, this was the default. It stays in use while it exists, because its records must still be delivered.
-    if (temporary := Path(tempfile.gettempdir(), f"strongroom-{os.getuid()}-{fingerprint}")).is_dir():
+    temporary = Path(tempfile.gettempdir(), f"strongroom-{os.getuid()}-{fingerprint}")
+    state_home = Path(environ.get("XDG_STATE_HOME") or f"{environ.get('HOME') or '~'}/.local/state")
+    # An existing directory may hold records. A container's arbitrary user may have no other place than it.
+    if temporary.is_dir() or not _can_create(state_home):
         return temporary
-    home = environ.get("HOME") or os.path.expanduser("~")  # noqa: PTH111 -- Path.home raises for an unknown user
-    state_home = Path(environ.get("XDG_STATE_HOME") or f"{home}/.local/state")
-    if not state_home.is_absolute():
-        raise ConfigInvalid("the storage needs a path for its local copy, because this user has no home directory")
     return state_home / "strongroom" / fingerprint
+
+
+def _can_create(directory: Path) -> bool:
+    ancestor = next(filter(os.path.exists, (directory, *directory.parents)))
+    return directory.is_absolute() and os.access(ancestor, os.W_OK | os.X_OK)
 
 
 def _compute_node_fingerprint(config: ServerConfig) -> str:

@@ -98,7 +98,7 @@ _DATABASE_PARAMETERS: Final = {
     "path": Parameter(
         values.read_string,
         "The directory of the node's local copy and audit spool. Set it in production. The default is "
-        "`$STATE_DIRECTORY`, then `/vault/data`, then one below `~/.local/state/strongroom`.",
+        "`$STATE_DIRECTORY`, then `/vault/data`, then one below `~/.local/state/strongroom`, whichever is writable.",
     ),
     "node_id": Parameter(
         values.read_string, "The node's unique name. By default, the node generates one and stores it in `path`."

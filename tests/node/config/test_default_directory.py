@@ -9,7 +9,6 @@ import pytest
 from strongroom_node.config import default_directory
 from strongroom_node.config.default_directory import apply_default_storage_path
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import StorageConfig
 
@@ -26,14 +25,14 @@ def configure(port=8200, url="postgres://u:pw@db/vault", **settings):
 
 
 def choose(config, **environ):
-    return Path(apply_default_storage_path(config, {"HOME": "/home/a", **environ}).storage.path)
+    return Path(apply_default_storage_path(config, {"HOME": f"{tempfile.tempdir}/home", **environ}).storage.path)
 
 
-def test_default_directory_depends_on_database_and_listener_but_not_on_the_password():
+def test_default_directory_depends_on_database_and_listener_but_not_on_the_password(tmp_path):
     configs = [configure(), configure(8300), configure(url="postgres://u:pw@db/other"), configure(table="other")]
     assert len({choose(config) for config in configs}) == len(configs)
-    assert choose(configure()).parent == Path("/home/a/.local/state/strongroom")
-    assert choose(configure(), XDG_STATE_HOME="/state").parent == Path("/state/strongroom")
+    assert choose(configure()).parent == tmp_path / "home/.local/state/strongroom"
+    assert choose(configure(), XDG_STATE_HOME=str(tmp_path)).parent == tmp_path / "strongroom"
     assert choose(configure(url="postgres://u:rotated@db/vault")) == choose(configure())
 
 
@@ -51,6 +50,6 @@ def test_temporary_directory_of_an_earlier_release_is_used_while_it_exists(tmp_p
     assert choose(configure()) == default
 
 
-def test_user_without_a_home_directory_needs_a_path():
-    with pytest.raises(ConfigInvalid, match="needs a path"):
-        choose(configure(), HOME="~")
+@pytest.mark.parametrize("home", ["", "/dev/null"])
+def test_user_without_a_writable_home_gets_a_temporary_directory(tmp_path, home):
+    assert choose(configure(), HOME=home).parent == tmp_path
