@@ -23,15 +23,20 @@ export_interface_url() {
 export_interface_url VAULT_REDIRECT_ADDR "${VAULT_REDIRECT_INTERFACE:-}" "${VAULT_REDIRECT_ADDR:-http://0.0.0.0:8200}"
 export_interface_url VAULT_CLUSTER_ADDR "${VAULT_CLUSTER_INTERFACE:-}" "${VAULT_CLUSTER_ADDR:-https://0.0.0.0:8201}"
 
-# A container's IPC_LOCK reaches only root. This copy of setpriv has it as a file capability, and passes it on.
-lock_memory="/usr/local/libexec/setpriv --inh-caps=+ipc_lock --ambient-caps=+ipc_lock"
-$lock_memory true 2>/dev/null || lock_memory=
+# A container's IPC_LOCK reaches only root. Our copy of setpriv has it as a file capability, and passes it on.
+# The C library removes variables such as TMPDIR from such a program, so a shell restores them.
+exec_server() {
+    lock_memory="/usr/local/libexec/setpriv --inh-caps=+ipc_lock --ambient-caps=+ipc_lock"
+    $lock_memory true 2>/dev/null || exec "$@"
+    # shellcheck disable=SC2016 # the inner shell expands it
+    SAVED_VARIABLES=$(export -p) exec $lock_memory sh -c 'eval "$SAVED_VARIABLES"; unset SAVED_VARIABLES; exec "$@"' sh "$@"
+}
 
 server() {
     # A -dev server must be reachable from outside the container.
     VAULT_DEV_LISTEN_ADDRESS=${VAULT_DEV_LISTEN_ADDRESS:-0.0.0.0:8200}
     export VAULT_DEV_LISTEN_ADDRESS
-    exec $lock_memory vault server "-config=${VAULT_CONFIG_DIR:-/vault/config}" "$@"
+    exec_server vault server "-config=${VAULT_CONFIG_DIR:-/vault/config}" "$@"
 }
 
 # Some of the CLI's commands, such as `read` and `login`, are also programs or builtins. The CLI takes precedence.
@@ -41,6 +46,6 @@ case "${1:-server}" in
     -h | -help | --help | -v | -version | --version) exec vault "$@" ;;
     -*) server "$@" ;;
     server) [ $# -eq 0 ] || shift; server "$@" ;;
-    vault | strongroom | */*) exec $lock_memory "$@" ;;
+    vault | strongroom | */*) [ "${2:-}" = server ] || exec "$@"; exec_server "$@" ;;
     *) if is_other_program "$1"; then exec "$@"; else exec vault "$@"; fi ;;
 esac

@@ -319,9 +319,12 @@ def test_server_locks_its_memory_if_the_container_has_ipc_lock(image, tmp_path, 
     if resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] == resource.RLIM_INFINITY or can_be_swapped():
         pytest.skip("not applicable: this machine has swap, or no limit on locked memory")
     config = json.dumps({"storage": {"inmem": {}}, "listener": {"tcp": {"tls_disable": True}}})
+    variables = {"VAULT_LOCAL_CONFIG": config, "TMPDIR": "/dev/shm"}
     limit = f"--bounding-set={capabilities}"
-    with running_container(image, tmp_path / "log", *command, limit=limit, VAULT_LOCAL_CONFIG=config) as container:
+    with running_container(image, tmp_path / "log", *command, limit=limit, **variables) as container:
         assert container.check_health() == 0
+        (server_pid,) = Path(f"/proc/{container.pid}/task/{container.pid}/children").read_text().split()
+        assert b"\0TMPDIR=/dev/shm\0" in b"\0" + Path(f"/proc/{server_pid}/environ").read_bytes()
         container.execute("sh", "-c", "kill -SIGTERM $(pidof vault)")
         assert container.process.wait(60) == 0
     assert f"supported: true, enabled: {is_locked}" in (tmp_path / "log").read_text()

@@ -26,4 +26,3 @@ telemetry {
   # Metrics need no token here, so omit the names of policies and the number of root tokens.
   prefix_filter = ["-vault.token.count.by_policy"]
 }
-
