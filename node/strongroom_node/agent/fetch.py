@@ -10,6 +10,7 @@ from typing import Final
 import structlog
 
 from strongroom_client.errors import NotFound, ResponseInvalid
+from strongroom_client.mounts import Mount
 from strongroom_client.response import Response, ResponseEnvelope, parse_envelope
 from strongroom_client.session import Session
 from strongroom_node.agent.runtime import Runtime
@@ -89,8 +90,9 @@ class Fetcher:
                 return await self._load_local(dependency)
 
     async def _read(self, read: SecretRead, token: str, path: str) -> FetchResult:
+        mount = await self._session.mounts.resolve(read.path)  # cached by `find_api_path`
         try:
-            return self._parse(await self._session.request("GET", path, query=dict(read.query), token=token))
+            return self._parse(await self._session.request("GET", path, query=dict(read.query), token=token), mount)
         except NotFound as error:
             self._session.mounts.invalidate(read.path)  # the mount may have been upgraded to KV version 2
             if error.errors:
@@ -101,7 +103,7 @@ class Fetcher:
         mount = await self._session.mounts.resolve(write.path)
         path, data = mount.to_data_path(write.path), dict(write.data)
         body = {"data": data} if mount.is_versioned(path) else data
-        fetch_result = self._parse(await self._session.request("PUT", path, body, token=token))
+        fetch_result = self._parse(await self._session.request("PUT", path, body, token=token), mount)
         # Repeating a KV write would only add versions, and overwrite what others wrote since.
         if mount.type in ("kv", "generic"):
             return replace(fetch_result, refresh=_NEVER_REFRESH)
@@ -178,10 +180,11 @@ class Fetcher:
             value, _NEVER_REFRESH if isinstance(dependency, PluginOutput) else self._build_poll_refresh()
         )
 
-    def _parse(self, response: Response) -> FetchResult:
+    def _parse(self, response: Response, mount: Mount) -> FetchResult:
         envelope, clock = parse_envelope(response.json()), self._runtime.clock
         refresh = plan_refresh(envelope, self._runtime.config.template_config, clock.time(), clock.random())
-        return FetchResult(_parse_secret(response), refresh, envelope)
+        secret = replace(_parse_secret(response), is_kv=mount.type in ("kv", "generic", "cubbyhole"))
+        return FetchResult(secret, refresh, envelope)
 
     def _build_poll_refresh(self) -> Refresh:
         interval = self._runtime.config.template_config.static_secret_render_interval

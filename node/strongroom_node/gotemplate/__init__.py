@@ -10,10 +10,11 @@ Source: https://pkg.go.dev/text/template
 """
 
 from strongroom_node.gotemplate.builtin_functions import BUILTINS
-from strongroom_node.gotemplate.errors import FunctionError, TemplateError
-from strongroom_node.gotemplate.evaluator import Evaluator, MissingKey, NilGuard
+from strongroom_node.gotemplate.errors import FunctionError, MissingValueError, TemplateError
+from strongroom_node.gotemplate.evaluator import Evaluator, MissingKey
 from strongroom_node.gotemplate.lexer import Syntax
 from strongroom_node.gotemplate.limits import EvaluationBudget
+from strongroom_node.gotemplate.nil_guard import NilGuard
 from strongroom_node.gotemplate.nodes import Tree
 from strongroom_node.gotemplate.parser import parse
 from strongroom_node.gotemplate.signatures import Function
@@ -25,6 +26,7 @@ __all__ = [
     "Function",
     "FunctionError",
     "MissingKey",
+    "MissingValueError",
     "NilGuard",
     "Syntax",
     "TemplateError",

@@ -22,10 +22,10 @@ from strongroom_node.gotemplate.values import (
     Struct,
     convert_number,
     from_bytes,
+    get_go_value,
     get_type_name,
     is_integer,
     is_invalid_byte,
-    is_untyped_nil,
     to_bytes,
 )
 
@@ -53,6 +53,7 @@ def _call(function: Any, *_arguments: Any) -> Any:
 
 @ignores_collection_size
 def _measure_length(value: Any) -> int:
+    value = get_go_value(value)
     if isinstance(value, str):
         return len(value) if value.isascii() else len(to_bytes(value))
     if isinstance(value, (list, dict)):
@@ -89,9 +90,10 @@ def _index_map(mapping: dict[Any, Any], key: Any) -> Any:
 
 @ignores_collection_size
 def _index(value: Any, *keys: Any) -> Any:
-    if value is None:
+    if get_go_value(value) is None:
         raise FunctionError("index of untyped nil")
-    for key in keys:
+    for key in map(get_go_value, keys):
+        value = get_go_value(value)
         if isinstance(value, dict):
             value = _index_map(value, key)
         elif isinstance(value, (list, str)):
@@ -147,7 +149,7 @@ def _make_comparable(left: Any, right: Any) -> tuple[Any, Any]:
 
 
 def _is_equal(left: Any, right: Any) -> bool:
-    if is_untyped_nil(left) or is_untyped_nil(right):
+    if left is None or right is None:
         return all(value is None or isinstance(value, Nil) for value in (left, right))
     left, right = _make_comparable(left, right)
     if isinstance(left, list) != isinstance(right, list) or isinstance(left, dict) != isinstance(right, dict):

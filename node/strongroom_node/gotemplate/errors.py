@@ -20,6 +20,10 @@ class TemplateError(ValueError):
         super().__init__(f"template: {name}:{self.line}:{self.column}: {message}")
 
 
+class MissingValueError(TemplateError):
+    """A template would publish a missing key or a nil. Go reports no error here."""
+
+
 class Excerpt(NamedTuple):
     """A part of an argument, for a FunctionError. It is redacted unless the whole argument is a literal."""
 

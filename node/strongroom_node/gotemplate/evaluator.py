@@ -1,11 +1,11 @@
 """Evaluates a syntax tree, with Go's semantics and error messages."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, auto
 from itertools import chain, repeat
 from typing import Any, Final, NamedTuple
 
-from strongroom_node.gotemplate.errors import REDACTED, FunctionError, TemplateError
+from strongroom_node.gotemplate.errors import REDACTED, FunctionError, MissingValueError, TemplateError
 from strongroom_node.gotemplate.formatting import format_printable
 from strongroom_node.gotemplate.limits import (
     BYTES_PER_STEP,
@@ -15,6 +15,7 @@ from strongroom_node.gotemplate.limits import (
     check_size,
 )
 from strongroom_node.gotemplate.literals import quote
+from strongroom_node.gotemplate.nil_guard import NilGuard, add_marks, remove_marks
 from strongroom_node.gotemplate.nodes import (
     Action,
     Block,
@@ -40,11 +41,10 @@ from strongroom_node.gotemplate.values import (
     StringMap,
     Struct,
     find_method,
-    find_missing,
     from_bytes,
+    get_go_value,
     get_type_name,
     is_integer,
-    is_untyped_nil,
     sort_items,
     to_bytes,
 )
@@ -56,20 +56,6 @@ class MissingKey(Enum):
     ZERO = auto()
     """The zero value of the map's elements. Nil prints as `<no value>`, and accessing a field of nil is an error."""
     ERROR = auto()
-
-
-class NilGuard(NamedTuple):
-    """Makes a template fail where its output would have a missing key or `<no value>`.
-
-    Testing a missing key, or giving it a default, works as in Go. So does any function in the condition of an `if`.
-    """
-
-    accepting_functions: Collection[str]
-    """The functions that format no argument, in addition to those that ignore a collection's size."""
-    printing_functions: Collection[str]
-    """The functions that print a placeholder for any nil. Others may get the nil of a key that exists."""
-    explain: Callable[[Missing | None], str]
-    """Returns the error message for a missing key, or for another nil."""
 
 
 class _Interface(NamedTuple):
@@ -104,6 +90,15 @@ def _check_argument_count(name: str, call: _Call, fixed_count: int, *, is_variad
         raise FunctionError(f"wrong number of args for {name}: want {fixed_count} got {count}")
 
 
+def _mark_missing_index(guard: NilGuard, index: Function, arguments: list[Any], call: _Call) -> Missing | None:
+    """Return the nil result of `index`, which is marked if a map lacks the key, as for `.key`."""
+    collection = index(*arguments[:-1])
+    if not isinstance(collection, dict) or get_go_value(arguments[-1]) in collection:
+        return None
+    is_literal = not call.piped and isinstance(call.operands[-1], Literal)
+    return Missing(guard.explain_missing_key(str(call.operands[-1]) if is_literal else REDACTED, collection))
+
+
 class Evaluator:
     """One evaluation of a tree. `and` and `or` short-circuit, so they are implemented here."""
 
@@ -123,8 +118,9 @@ class Evaluator:
         self._scopes: list[dict[str, Any]] = []
         self._depth = 0
         self._nil_guard = nil_guard
-        self._is_in_condition = False
         self._nil_error: TemplateError | None = None
+        self._nullable_maps: dict[int, object] = {}
+        """The maps of `allow_null_elements` by their `id`, which stays unique while they are referenced."""
         # The location for error messages. These attributes must survive a failure, so no `finally` restores them.
         self._template_name = ""
         self._node: Node = Text(0, "")
@@ -135,27 +131,33 @@ class Evaluator:
         try:
             output = self.render_template("", data)
         except FunctionError as error:
-            failure: TemplateError | None = self._locate(error)
+            failure: TemplateError | None = self._locate(error, TemplateError)
         else:
             failure = self._nil_error
         if failure is not None:
             raise failure
-        return output
+        return str(output)
 
-    def _locate(self, error: FunctionError) -> TemplateError:
+    def allow_null_elements(self, mapping: object) -> None:
+        """Exempt the nulls that `range` yields for this map from the nil guard."""
+        self._nullable_maps[id(mapping)] = mapping
+
+    def _locate(self, error: FunctionError, error_type: type[TemplateError]) -> TemplateError:
         commands = self._pipeline.commands if self._pipeline else ()
         literals = [node.value for command in commands for node in command.operands if isinstance(node, Literal)]
         message = f"executing {quote(self._template_name)} at <{self._node}>: {error.format_message(literals)}"
-        return TemplateError(message, self._tree.name, self._tree.source, self._node.offset)
+        return error_type(message, self._tree.name, self._tree.source, self._node.offset)
 
-    def render_template(self, name: str, data: object) -> str:
+    def render_template(self, name: str, data: object) -> str | Missing:
         """Evaluate a defined template into a string. Functions may call this during `render`; raises FunctionError."""
         if name not in self._tree.templates:
             raise FunctionError('template: no template "{}" associated with template ""', name)
         outer_output, self._output = self._output, bytearray()
         self._run_template(name, data)
         output, self._output = self._output, outer_output
-        return from_bytes(bytes(output))
+        text = from_bytes(bytes(output))
+        # The text may have a `<no value>`, which must not become the argument of a request.
+        return text if self._nil_error is None else Missing(self._nil_error.message, text)
 
     def _visit(self, node: Node) -> None:
         self._node = node
@@ -204,46 +206,30 @@ class Evaluator:
         if action.pipeline.variables:
             return
         self._node = action
-        if isinstance(value, Channel):
-            raise FunctionError(f"can't print {action} of type {value.go_type}")
         if not isinstance(value, str):
             self._budget.spend_for_size(value)
-            # Kubernetes' injector prints each field of a response with `range`, and some engines return nulls.
-            is_nil_allowed = value is not None or self._is_range_element(action.pipeline, dot)
-            self._guard_formatting([value], action, is_nil_allowed=is_nil_allowed)
+            if self._nil_guard is not None and (mark := self._nil_guard.find_mark([value])) is not None:
+                self._reject(mark, action)
+                value = remove_marks(value)
+        if isinstance(value, Channel):
+            raise FunctionError(f"can't print {action} of type {value.go_type}")
         self._write(format_printable(value))
 
-    def _is_range_element(self, pipeline: Pipeline, dot: Any) -> bool:
-        """Return whether a pipeline is only a variable or the dot, as `range` has set it."""
-        node = pipeline.commands[-1].operands[0]
-        if not isinstance(node, Selector) or node.names:
-            return False
-        return type(self._evaluate_selector(node, dot, _NO_ARGUMENTS)) is _Interface
+    def _reject(self, mark: Missing, node: Node) -> None:
+        """Fail the template at its end.
 
-    def _guard_formatting(self, values: list[Any], node: Node, *, is_nil_allowed: bool) -> None:
-        """Reject a missing key at once, before it can become the argument of a request.
-
-        Another nil fails the template only at its end. It may stand for a secret that the caller has yet to fetch,
-        and the rest of the template names the others.
+        The mark may stem from a secret that the caller has yet to fetch, and the rest of the template names the others.
         """
-        if self._nil_guard is None:
-            return
-        if (missing := find_missing(values)) is not None:
+        if mark.reason and self._nil_error is None:
             self._node = node
-            raise FunctionError(self._nil_guard.explain(missing))
-        if not is_nil_allowed and self._nil_error is None and None in values:
-            self._node = node
-            self._nil_error = self._locate(FunctionError(self._nil_guard.explain(None)))
+            self._nil_error = self._locate(FunctionError(mark.reason), MissingValueError)
 
     def _run_block(self, block: Block, dot: Any) -> str:
         self._scopes.append({})
-        was_in_condition = self._is_in_condition
-        self._is_in_condition = block.keyword == "if" and not block.pipeline.variables
         value = self._evaluate_pipeline(block.pipeline, dot)
-        self._is_in_condition = was_in_condition
         self._descend()
         if block.keyword == "range":
-            jump = self._run_range(block, value, dot)
+            jump = self._run_range(block, get_go_value(value), dot)
         elif value:
             jump = self._run_body(block.body, value if block.keyword == "with" else dot)
         else:
@@ -271,12 +257,14 @@ class Evaluator:
     def _iterate(self, collection: Any, pipeline: Pipeline) -> Iterable[tuple[Any, Any]]:
         if isinstance(collection, dict):
             self._budget.spend(len(collection))
+            if self._nil_guard is not None and id(collection) in self._nullable_maps:
+                collection = {key: Missing("") if value is None else value for key, value in collection.items()}
             return ((key, _wrap_element(collection, element)) for key, element in sort_items(collection))
         if isinstance(collection, list):
             return enumerate(_wrap_element(collection, element) for element in collection)
         if isinstance(collection, Channel):
             return enumerate(collection.values)
-        if is_untyped_nil(collection):
+        if collection is None:
             return ()
         self._pipeline = pipeline
         if not is_integer(collection):
@@ -340,11 +328,14 @@ class Evaluator:
 
     def _select(self, receiver: Any, name: str, node: Selector, dot: Any, call: _Call) -> Any:
         """Return a field or a map's element, or call a method."""
-        if is_untyped_nil(receiver):
+        if receiver is None:
             if self._missing_key is MissingKey.ERROR:
                 raise FunctionError(f"nil data; no entry for key {quote(name)}")
-            return receiver
+            return None
         value, has_arguments = _unwrap(receiver), bool(call.operands or call.piped)
+        if type(value) is Missing:
+            go_receiver = value.value if value is receiver else _Interface(value.value)
+            return add_marks(self._select(go_receiver, name, node, dot, call), value)
         if isinstance(value, dict):
             if has_arguments:
                 raise FunctionError(f"{name} is not a method but has arguments")
@@ -365,7 +356,7 @@ class Evaluator:
             if self._missing_key is MissingKey.ERROR:
                 raise FunctionError(f"map has no entry for key {quote(name)}")
             if self._nil_guard is not None and not isinstance(mapping, StringMap):
-                return _Interface(Missing(quote(name), mapping))
+                return _Interface(Missing(self._nil_guard.explain_missing_key(quote(name), mapping)))
         return _wrap_element(mapping, mapping.get(name, "" if isinstance(mapping, StringMap) else None))
 
     def _evaluate_argument(self, node: Operand, go_type: str, dot: Any) -> Any:
@@ -373,7 +364,7 @@ class Evaluator:
         if isinstance(node, Literal):
             return convert_literal(node, go_type)
         value = self._evaluate_operand(node, dot, _NO_ARGUMENTS)
-        if type(value) is _Interface and is_untyped_nil(value.value) and go_type != ANY:
+        if type(value) is _Interface and get_go_value(value.value) is None and go_type != ANY:
             raise FunctionError(f"wrong type for value; expected {go_type}; got {ANY}")
         return _unwrap(value)
 
@@ -390,50 +381,39 @@ class Evaluator:
         if call.piped:
             values.append(call.piped[0])
             arguments.append(convert_argument(call.piped[0], next(go_types)))
-        if not is_collection_size_ignored:
-            arguments = self._guard_call(name, node, values, arguments)
         last_argument = self._node
         try:
+            self._charge_arguments(arguments, is_collection_size_ignored=is_collection_size_ignored)
+            guard = self._nil_guard
+            mark = None if guard is None else guard.find_argument_mark(name, values, arguments)
+            if guard is not None and mark is not None and mark.reason and name in guard.external_functions:
+                self._reject(mark, node)
+                return Missing(mark.reason)
+            result = function(*(arguments if mark is None else remove_marks(arguments)))
             if not is_collection_size_ignored:
-                return self._call_metered(function, arguments)
-            self._budget.spend(
-                sum(len(argument) for argument in arguments if isinstance(argument, str)) // COPIED_BYTES_PER_STEP
-            )
-            result = function(*arguments)
+                self._charge_result(result)
         except FunctionError as error:
             if self._node is last_argument:  # otherwise it failed inside a template that the function rendered
                 self._node = node
                 error.args = (f"error calling {name}: {error}",)
             raise
-        if result is None and name == "index" and self._nil_guard is not None:
-            return self._find_missing_index(function, arguments, call)
-        return result
+        if guard is None:
+            return result
+        if result is None and name == "index":
+            return _mark_missing_index(guard, function, arguments, call)
+        return result if mark is None else guard.mark_result(result, mark)
 
-    def _guard_call(self, name: str, node: Node, values: list[Any], arguments: list[Any]) -> list[Any]:
-        """Return the arguments for a function. `values` are the same, before their conversion to its types."""
-        if self._nil_guard is None or name in self._nil_guard.accepting_functions:
-            return arguments
-        if self._is_in_condition:
-            return [None if is_untyped_nil(argument) else argument for argument in arguments]
-        self._guard_formatting(values, node, is_nil_allowed=name not in self._nil_guard.printing_functions)
-        return arguments
+    def _charge_arguments(self, arguments: list[Any], *, is_collection_size_ignored: bool) -> None:
+        """Charge the budget for a function's arguments. This also limits their nesting depth."""
+        if is_collection_size_ignored:
+            texts = (text for text in map(get_go_value, arguments) if isinstance(text, str))
+            self._budget.spend(sum(map(len, texts)) // COPIED_BYTES_PER_STEP)
+        else:
+            self._budget.spend_for_size(arguments)
 
-    @staticmethod
-    def _find_missing_index(index: Function, arguments: list[Any], call: _Call) -> Missing | None:
-        """Return the key that `index` did not find, or None if its value is nil."""
-        collection = index(*arguments[:-1])
-        if not isinstance(collection, dict) or arguments[-1] in collection:
-            return None
-        is_literal = not call.piped and isinstance(call.operands[-1], Literal)
-        return Missing(str(call.operands[-1]) if is_literal else REDACTED, collection)
-
-    def _call_metered(self, function: Function, arguments: list[Any]) -> Any:
-        """Call a function, and charge the budget for its arguments and result. This also limits their nesting depth."""
-        self._budget.spend_for_size(arguments)
-        result = function(*arguments)
+    def _charge_result(self, result: Any) -> None:
         if isinstance(result, str):
             check_size(len(result))
             self._budget.spend(len(result) // BYTES_PER_STEP)
         elif isinstance(result, (list, dict)):
             self._budget.spend_for_size(result)
-        return result

@@ -6,7 +6,7 @@ from io import StringIO
 from typing import Final
 
 from strongroom_node.gotemplate.errors import FunctionError
-from strongroom_node.gotemplate.values import Struct
+from strongroom_node.gotemplate.values import Missing, Struct
 
 TEMPLATE_BYTES_MAX: Final = 1 << 20
 OUTPUT_BYTES_MAX: Final = 16 << 20
@@ -98,6 +98,8 @@ def estimate_size(value: object) -> int:
                 children += item.values()
             elif isinstance(item, Struct):
                 children += item.fields.values()
+            elif isinstance(item, Missing):
+                children.append(item.value)
             check_item_count(len(children))
         size += len(children) * (_ITEM_BYTES + 2 * depth)  # indented formats add two spaces for each level
         check_size(size)

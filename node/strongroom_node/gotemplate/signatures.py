@@ -20,8 +20,8 @@ from strongroom_node.gotemplate.values import (
     NilStringList,
     Number,
     convert_number,
+    get_go_value,
     get_type_name,
-    is_untyped_nil,
 )
 
 Function = Callable[..., Any]
@@ -113,7 +113,8 @@ def convert_argument(value: Any, go_type: str) -> object:
     """
     if go_type == ANY:
         return value
-    if is_untyped_nil(value):
+    value = get_go_value(value)
+    if value is None:
         if go_type not in _NIL_VALUES:
             raise FunctionError(f"invalid value; expected {go_type}")
         return _NIL_VALUES[go_type]()
@@ -124,6 +125,10 @@ def convert_argument(value: Any, go_type: str) -> object:
             return str(value)
         if go_type == "int" and isinstance(number := convert_number(value), int):
             return int(number)
-    if go_type == _STRING_LIST and isinstance(value, list) and all(isinstance(item, str) for item in value):
+    if (
+        go_type == _STRING_LIST
+        and isinstance(value, list)
+        and all(isinstance(get_go_value(item), str) for item in value)
+    ):
         return value
     raise FunctionError(f"wrong type for value; expected {go_type}; got {get_type_name(value)}")

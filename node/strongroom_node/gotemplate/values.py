@@ -123,19 +123,26 @@ class NilPointer(Nil):
         return False
 
 
-class Missing(NilPointer):
-    """The nil of a key that a map lacks, which only an evaluator with a `NilGuard` creates.
+class Missing:
+    """The nil of a missing key, or a scalar that was computed from one. See `nil_guard.py`.
 
-    It passes through variables and collections, so that the evaluator can name the key where it would be formatted.
-    `key` is quoted or redacted, and may appear in a message.
+    `value` is what Go would have in its place. `reason` is the error for publishing it, or "" if that is allowed.
     """
 
-    __slots__ = ("key", "mapping")
+    __slots__ = ("reason", "value")
 
-    def __init__(self, key: str, mapping: Mapping[Any, Any]) -> None:
-        super().__init__("<nil>")
-        self.key = key
-        self.mapping = mapping
+    def __init__(self, reason: str, value: Any = None) -> None:
+        self.reason = reason
+        self.value = value
+
+    def __bool__(self) -> bool:
+        """Return the truth of Go's value, so that conditions and defaults work as in Go."""
+        return bool(self.value)
+
+    @property
+    def go_type(self) -> str:
+        """The type of Go's value."""
+        return get_type_name(self.value)
 
 
 class Struct:
@@ -184,23 +191,9 @@ def find_method(value: object, name: str) -> Callable[..., Any] | None:
     return value.methods.get(name) if isinstance(value, (Struct, Number)) else None
 
 
-def is_untyped_nil(value: object) -> bool:
-    """Return whether a value is nil itself, rather than a nil slice, map or pointer."""
-    return value is None or type(value) is Missing
-
-
-def find_missing(values: list[Any]) -> Missing | None:
-    """Return a missing key among the values, at any depth. A collection may be shared or cyclic."""
-    pending = values[::-1]
-    visited_ids = set()
-    while pending:
-        value = pending.pop()
-        if type(value) is Missing:
-            return value
-        if isinstance(value, (list, dict)) and id(value) not in visited_ids:
-            visited_ids.add(id(value))
-            pending += value.values() if isinstance(value, dict) else value
-    return None
+def get_go_value(value: Any) -> Any:
+    """Return a value without its `Missing` mark. The elements of a collection keep theirs."""
+    return value.value if type(value) is Missing else value
 
 
 def is_integer(value: object) -> bool:

@@ -21,7 +21,7 @@ from strongroom_node.agent.template.dependencies import (
 from strongroom_node.agent.template.evaluation import Result, Template, parse_template
 from strongroom_node.agent.template.inputs import DependencyValue, EvaluationInputs, TemplateOptions
 from strongroom_node.agent.template.responses import PEMBundle, Secret, parse_secret
-from strongroom_node.gotemplate import TemplateError
+from strongroom_node.gotemplate import MissingValueError, TemplateError
 
 __all__ = [
     "Dependency",
@@ -31,6 +31,7 @@ __all__ = [
     "FileWrite",
     "HostAddress",
     "LocalDependency",
+    "MissingValueError",
     "PEMBundle",
     "PKICertificate",
     "PluginOutput",

@@ -48,6 +48,8 @@ class Secret:
     """A server's response. It is kept as JSON text, so that each template gets its own copy to modify."""
 
     text: str = field(repr=False)
+    is_kv: bool = False
+    """Whether a user has stored the fields. A null is then a lost value, whereas an engine's means "not applicable"."""
 
     def build_struct(self) -> Struct:
         """Decode the response into the value of `secret`. Raises ValueError if it is malformed."""

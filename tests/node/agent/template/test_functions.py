@@ -11,7 +11,7 @@ from support.samples.template_generator import generate_damaged_template, genera
 from support.suites.template_runs import normalize_error
 from support.suites.template_values import build_secret, render, render_or_fail
 
-from strongroom_node.agent.template import SecretRead, TemplateError
+from strongroom_node.agent.template import MissingValueError, SecretRead, TemplateError
 from strongroom_node.agent.template.functions import FUNCTION_NAMES, PURE_FUNCTIONS, STATEFUL_FUNCTIONS
 from strongroom_node.gotemplate import BUILTINS
 from strongroom_node.gotemplate.signatures import read_signature
@@ -102,9 +102,9 @@ def test_generated_templates_render_or_raise_a_template_error():
     texts = [generate(seed) for seed in range(2500) for generate in (generate_template, generate_damaged_template)]
     outputs = {text: render_or_fail(text, error_on_missing_key=False) for text in texts}
     assert 2000 < sum(isinstance(outputs[text], bytes) for text in texts) < 4000
-    guarded_outputs = {text: output for text in texts if isinstance(output := render_or_fail(text), bytes)}
-    assert len(guarded_outputs) > 1000
-    assert guarded_outputs.items() <= outputs.items()
+    guarded = {text: result for text in texts if not isinstance(result := render_or_fail(text), MissingValueError)}
+    assert sum(isinstance(result, bytes) for result in guarded.values()) > 1000
+    assert {text: str(result) for text, result in guarded.items()} == {text: str(outputs[text]) for text in guarded}
 
 
 @pytest.mark.integration

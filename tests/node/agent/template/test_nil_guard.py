@@ -1,16 +1,25 @@
 """A template fails instead of publishing a missing key, and can still test for one."""
 
+from dataclasses import replace
+
 import pytest
 from support.suites.template_values import INPUTS, build_secret, render, render_or_fail
 
-from strongroom_node.agent.template import SecretRead, TemplateError, parse_template
+from strongroom_node.agent.template import FileContents, SecretRead, SecretWrite, TemplateError, parse_template
+from strongroom_node.agent.template.functions import PURE_FUNCTIONS, STATEFUL_FUNCTIONS
+from strongroom_node.agent.template.nil_guard import NIL_GUARD
+from strongroom_node.gotemplate.signatures import read_signature
 
-VALUES = {SecretRead("a"): build_secret(user="MARKED", null=None, list=[None])}
+VALUES = {
+    SecretRead("a"): replace(build_secret(user="MARKED", null=None, list=[None]), is_kv=True),
+    SecretRead("aws"): build_secret(access_key="a", security_token=None),
+    SecretRead("nested"): build_secret(data={"password": None}),
+}
 
 
 def wrap(body):
     definitions = '{{ define "print" }}{{ . }}{{ end }}{{ define "test" }}{{ or .key "none" }}{{ end }}'
-    return definitions + '{{ with (secret "a").Data }}' + body + "{{ end }}"
+    return definitions + '{{ with $d := (secret "a").Data }}' + body + "{{ end }}"
 
 
 @pytest.mark.parametrize("source", [".password", '(index . "password")'])
@@ -21,7 +30,24 @@ def wrap(body):
         *(f"{{{{ KEY | {name} }}}}" for name in ("urlquery", "html", "js", "print", "println", "toJSON", "toYAML")),
         *(f"{{{{ KEY | sprig_{name} }}}}" for name in ("quote", "squote", "toString", "toJson", "int", "cat")),
         '{{ printf "%s:%s" .user KEY }}',
-        '{{ KEY | join "," }}',
+        '{{ KEY | sprig_join "," }}',
+        '{{ KEY | print | sprig_default "none" }}',
+        '{{ KEY | print | split "," | join "+" }}',
+        '{{ KEY | print | split "," | sprig_first }}',
+        '{{ range KEY | print | split "," }}{{ . }}{{ end }}',
+        '{{ (print KEY | sprig_split ",")._0 }}',
+        '{{ (sprig_toDate "2006" (print KEY)).Year }}',
+        '{{ scratch.Set "a" (print KEY) }}{{ scratch.Get "a" }}',
+        "{{ sprig_dict KEY .user | toJSON }}",
+        "{{ sprig_coalesce KEY .other | toJSON }}",
+        '{{ sprig_coalesce "" KEY | sprig_quote }}',
+        '{{ range (secret "aws").Data }}{{ print . (index $d "password") }}{{ end }}',
+        '{{ if writeToFile "file" "" "" "0600" (printf "pw=%v" KEY) }}{{ end }}',
+        '{{ $_ := secret "b" (printf "password=%s" (executeTemplate "print" KEY)) }}',
+        *(
+            f"{{{{ if {name} (print KEY) }}}}{{{{ end }}}}"
+            for name in ("secret", "secrets", "pkiCert", "file", "plugin")
+        ),
         "{{ $key := KEY }}{{ .user }}{{ $key }}",
         "{{ $key := KEY }}{{ $key.field }}",
         "{{ and .user KEY }}",
@@ -57,8 +83,14 @@ def test_formatting_a_missing_key_fails_and_names_it(body, source):
         '{{ printf "%s" (index . "null") }}',
         "{{ index .list 0 }}",
         "{{ $key := .null }}{{ $key }}",
-        '{{ sprig_coalesce (index . "a") (index . "b") }}',
+        '{{ sprig_coalesce .null "" }}',
         '{{ template "print" }}',
+        "{{ .null | sprig_quote }}",
+        "{{ range $key, $value := . }}{{ $key }}={{ $value }}{{ end }}",
+        "{{ range .list }}{{ . }}{{ end }}",
+        '{{ range (secret "nested").Data.data }}{{ . }}{{ end }}',
+        '{{ (secret "aws").Data.security_token }}',
+        '{{ range (secret "aws").Data }}{{ print . $d.null }}{{ end }}',
     ],
 )
 def test_printing_another_nil_fails(body, setting):
@@ -87,7 +119,22 @@ def test_printing_another_nil_fails(body, setting):
         ("{{ if eq (sprig_int .key) 0 }}zero{{ end }}{{ if sprig_quote .key }}quoted{{ end }}", "zero"),
         ("{{ .key | sprig_default nil | toJSON }}", "null"),
         ('{{ .null | toJSON }} {{ index . "null" | toJSON }} {{ .list }}', "null null [<nil>]"),
-        ('{{ range $key, $value := sprig_pick . "null" }}{{ $key }}: {{ $value }}{{ end }}', "null: <no value>"),
+        ("{{ .null | toYAML }}", "null"),
+        (
+            '{{ range $k, $v := (secret "aws").Data }}{{ $k }}: {{ $v }} {{ $v | urlquery }};{{ end }}',
+            "access_key: a a;security_token: <no value> %3Cno+value%3E;",
+        ),
+        ("{{ .key | sprig_int | sprig_default 5432 }}", "5432"),
+        ('{{ .key | sprig_join "," | sprig_default "none" }}', "none"),
+        ("{{ range .key | sprig_toStrings }}{{ . }}{{ else }}none{{ end }}", "none"),
+        ("{{ range sprig_int .key }}{{ . }}{{ else }}none{{ end }}", "none"),
+        ('[{{ .key | join "," }}{{ .null | join "," }}]', "[]"),
+        ('{{ $text := toJSON .key }}{{ if ne $text "null" }}{{ $text }}{{ end }}', ""),
+        ('{{ sprig_ternary (print .key) "none" (sprig_hasKey . "key") }}', "none"),
+        ('{{ $map := sprig_dict "a" (print .key) "b" 1 }}{{ $map.b }} {{ len $map }} {{ len $map.a }}', "1 2 5"),
+        ('{{ index . (print .key) | sprig_default "none" }} {{ sprig_dig (print .key) "none" . }}', "none none"),
+        ('{{ contains (sprig_int .key) (sprig_list 0) }} {{ in (print .key) "nil" }}', "true true"),
+        ("{{ sprig_has 0 (sprig_list (sprig_int .key)) }} {{ sprig_slice (sprig_list 1) .key }}", "true [1]"),
     ],
 )
 def test_optional_key_and_null_render_as_in_go(body, output):
@@ -109,3 +156,26 @@ def test_key_outside_the_data_of_kv_version_2_gets_a_hint():
 def test_all_secrets_are_discovered_in_one_evaluation_although_they_are_printed():
     template = parse_template('{{ (secret "a").Data.x }}{{ (secret "b").Data.x | urlquery }}{{ secret "c" }}')
     assert template.evaluate({}, INPUTS).missing == tuple(map(SecretRead, "abc"))
+
+
+@pytest.mark.parametrize("use", ["", ' | print | writeToFile "file" "" "" "0600"', " | print | secret"])
+def test_keys_of_files_that_are_not_read_yet_do_not_stop_the_discovery(use):
+    template = parse_template("".join(f'{{{{ (file "{name}" | parseJSON).key{use} }}}}' for name in "abc"))
+    assert template.evaluate({}, INPUTS).missing == tuple(FileContents(name, "") for name in "abc")
+
+
+def test_write_waits_for_an_earlier_write_whose_response_it_formats():
+    template = parse_template('{{ secret "b" (printf "key=%v" (secret "a" "x=1").Data.key) }}{{ secret "c" "x=1" }}')
+    assert template.evaluate({}, INPUTS).missing == tuple(SecretWrite(path, (("x", "1"),)) for path in "ac")
+
+
+def test_values_that_are_computed_from_a_missing_key_count_towards_the_limits():
+    body = '{{ $text := print .key (sprig_repeat 1000000 "a") }}{{ sprig_list' + " $text" * 20 + " | len }}"
+    with pytest.raises(TemplateError, match="larger than 16 MiB"):
+        render(wrap(body), VALUES)
+
+
+def test_no_function_searches_a_collection_for_marks_without_paying_for_its_size():
+    functions = PURE_FUNCTIONS | STATEFUL_FUNCTIONS
+    names = {name for name, function in functions.items() if read_signature(function).is_collection_size_ignored}
+    assert names - set(NIL_GUARD.passing_functions) == {"scratch"}  # which has no arguments

@@ -9,15 +9,17 @@ from strongroom_node.agent.template.functions.reflection import get_kind_name
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.formatting import format_value
 from strongroom_node.gotemplate.limits import DEPTH_MAX, check_item_count
+from strongroom_node.gotemplate.nil_guard import add_marks, remove_marks
 from strongroom_node.gotemplate.signatures import ignores_collection_size
 from strongroom_node.gotemplate.values import (
+    Missing,
     NestedList,
     NilList,
     NilMap,
     StringList,
     Unsigned,
+    get_go_value,
     is_integer,
-    is_untyped_nil,
     sort_items,
 )
 
@@ -34,6 +36,7 @@ def _build_member_key(value: Any) -> Hashable:
 
 def _count_members(values: list[Any], collection: Any) -> int:
     """Count the values that are items of a list, or substrings of a string."""
+    values, collection = remove_marks([values, collection])
     if isinstance(collection, str):
         check_item_count(len(values) * len(collection) // 1024)  # 1,024 searched characters count as one list item
         return sum(type(value) is type(collection) and value in collection for value in values)
@@ -92,7 +95,7 @@ def _merge(target: dict[str, Any], source: dict[str, Any], *, override: bool, de
         current = target.get(key)
         if current and isinstance(current, dict) and isinstance(value, dict):
             _merge(current, value, override=override, depth=depth + 1)
-        elif override or (not current and not is_untyped_nil(value)):
+        elif override or (not current and get_go_value(value) is not None):
             target[key] = value
     return target
 
@@ -114,7 +117,11 @@ def _merge_maps_with_override(target: dict[str, Any], *sources: dict[str, Any]) 
 
 
 def _build_dict(*items: Any) -> dict[str, Any]:
-    return dict(zip(map(format_value, items[::2]), (*items[1::2], ""), strict=False))
+    # A key cannot carry a mark, so its value does.
+    return {
+        format_value(remove_marks(key)): add_marks(value, key) if type(key) is Missing else value
+        for key, value in zip(items[::2], (*items[1::2], ""), strict=False)
+    }
 
 
 @ignores_collection_size
@@ -158,7 +165,8 @@ def _dig(*arguments: Any) -> Any:
     """Follow keys through nested maps. The last two arguments are the default and the map."""
     if len(arguments) < 3:
         raise FunctionError("dig needs at least three arguments")
-    *keys, default, value = arguments
+    keys = list(map(get_go_value, arguments[:-2]))
+    default, value = arguments[-2:]
     has_string_keys = all(type(key) is str for key in keys)
     for key in keys:
         if type(value) not in (dict, NilMap) or not has_string_keys:
@@ -180,7 +188,7 @@ def _omit(mapping: dict[str, Any], *keys: str) -> dict[str, Any]:
 def _check_list(value: Any, action: str) -> list[Any]:
     if isinstance(value, list):
         return value
-    if value is None:
+    if get_go_value(value) is None:
         raise FunctionError("runtime error: invalid memory address or nil pointer dereference")
     wordings = {"slice": "list should be type of slice or array but", "chunk": "Cannot chunk type"}
     raise FunctionError(f"{wordings.get(action, f'Cannot {action} on type')} {get_kind_name(value)}")
@@ -192,7 +200,7 @@ def _build_deep_key(value: Any) -> Hashable:
         return type(value), tuple(map(_build_deep_key, value))
     if isinstance(value, dict):
         return type(value), frozenset(zip(value, map(_build_deep_key, value.values()), strict=True))
-    return None if is_untyped_nil(value) else (type(value), value)
+    return type(get_go_value(value)), get_go_value(value)
 
 
 def _build_list(*items: Any) -> list[Any]:
@@ -226,8 +234,8 @@ def _take_initial(items: Any) -> list[Any]:
 def _slice(items: Any, *bounds: Any) -> Any:
     if not _check_list(items, "slice"):
         return None
-    start = cast_int(bounds[0]) if bounds else 0
-    end = cast_int(bounds[1]) if len(bounds) > 1 else len(items)
+    start = cast_int(remove_marks(bounds[0])) if bounds else 0
+    end = cast_int(remove_marks(bounds[1])) if len(bounds) > 1 else len(items)
     if not 0 <= start <= end <= len(items):
         raise FunctionError("reflect.Value.Slice: slice index out of bounds")
     return type(items)(items[start:end])
@@ -266,7 +274,9 @@ def _drop_items(items: Any, *excluded: Any) -> list[Any]:
 
 
 def _has_item(item: Any, items: Any) -> bool:
-    return not is_untyped_nil(items) and _build_deep_key(item) in map(_build_deep_key, _check_list(items, "find has"))
+    return get_go_value(items) is not None and _build_deep_key(item) in map(
+        _build_deep_key, _check_list(items, "find has")
+    )
 
 
 @ignores_collection_size
@@ -276,7 +286,8 @@ def _default(default: Any, *values: Any) -> Any:
 
 @ignores_collection_size
 def _coalesce(*values: Any) -> Any:
-    return next(filter(None, values), None)
+    nil = next((Missing(value.reason) for value in values if type(value) is Missing), None)
+    return next(filter(None, values), nil)
 
 
 @ignores_collection_size

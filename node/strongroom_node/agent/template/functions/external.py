@@ -24,7 +24,7 @@ from strongroom_node.agent.template.inputs import DependencyValue, EvaluationInp
 from strongroom_node.agent.template.responses import PEMBundle, Secret
 from strongroom_node.gotemplate import Evaluator, Function, FunctionError
 from strongroom_node.gotemplate.signatures import ignores_collection_size
-from strongroom_node.gotemplate.values import NilStringList, StringList, Struct, to_bytes
+from strongroom_node.gotemplate.values import Missing, NilStringList, StringList, Struct, to_bytes
 
 DEPENDENCIES_MAX: Final = 10_000
 """The limit on an evaluation's dependencies, and on its `writeToFile` calls. Each costs a request or a file write."""
@@ -109,8 +109,12 @@ class ExternalFunctions:
             if isinstance(dependency, PKICertificate) and isinstance(value, PEMBundle):
                 _, accessed_fields = self.certificates[dependency] = (value, set())
                 self._used[dependency] = value.build_struct(accessed_fields)
+            elif isinstance(value, Secret):
+                self._used[dependency] = value.build_struct()
+                if not value.is_kv:  # the default template of Vault's injector prints each field with `range`
+                    self._evaluator.allow_null_elements(self._used[dependency].fields["Data"])
             else:
-                self._used[dependency] = value.build_struct() if isinstance(value, Secret) else value
+                self._used[dependency] = value
         return self._used[dependency]
 
     def read_secret(self, *arguments: str) -> Any:
@@ -181,7 +185,7 @@ class ExternalFunctions:
         """Return the scratch pad of this evaluation."""
         return self._scratch
 
-    def execute_template(self, name: str, *data: Any) -> str:
+    def execute_template(self, name: str, *data: Any) -> str | Missing:
         """Render a defined template into a string."""
         if len(data) > 1:
             raise FunctionError(f"executeTemplate: wrong number of arguments, expected 1 or 2, but got {len(data) + 1}")

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.signatures import ignores_collection_size
-from strongroom_node.gotemplate.values import Struct, get_type_name
+from strongroom_node.gotemplate.values import Struct, get_go_value, get_type_name
 
 _KINDS: Final = {"<nil>": "invalid", "json.Number": "string", "[]": "slice", "map[": "map", "*": "ptr", "<-": "chan"}
 
@@ -18,7 +18,7 @@ def _get_type_name(value: Any) -> str:
 def get_kind_name(value: Any) -> str:
     """Return the kind of a value's type, as Go's package `reflect` names it."""
     go_type = get_type_name(value)
-    default = "struct" if isinstance(value, Struct) else go_type
+    default = "struct" if isinstance(get_go_value(value), Struct) else go_type
     return next((kind for prefix, kind in _KINDS.items() if go_type.startswith(prefix)), default)
 
 
@@ -46,7 +46,7 @@ def _copy(value: Any) -> Any:
 
 
 def _deep_copy(value: Any) -> Any:
-    if value is None:
+    if get_go_value(value) is None:
         raise FunctionError("reflect: call of reflect.Value.Type on zero Value")
     return _copy(value)
 
