@@ -16,6 +16,7 @@ from typing import Final
 from strongroom_client.common.files import sync_directory
 
 DIRECTORY_MODE: Final = 0o755
+NEW_FILE_MODE: Final = 0o600
 _NAME_BYTES_MAX: Final = 200
 """A file name is truncated to this length in its temporary file's name, so that the suffix fits in 255 bytes."""
 
@@ -28,9 +29,11 @@ class FileOptions:
     """
 
     mode: int = 0
-    new_file_mode: int = 0o600
+    new_file_mode: int = NEW_FILE_MODE
     user: str = ""
     group: str = ""
+    is_group_readable: bool = False
+    """Whether `group` gets read permission if the mode is unset."""
     preserve_owner: bool = False
     """Whether an unset user or group is inherited from the existing file, whose creator can then read the new one."""
     backup: bool = False
@@ -45,15 +48,15 @@ def replace_file(path: Path, contents: bytes, options: FileOptions) -> bool:
     """
     uid, gid = resolve_owner(options.user, options.group)
     existing = _stat_regular_file(path)
-    if (
-        existing is not None
-        and _has_attributes(existing, options.mode, uid, gid)
-        and _has_contents(path, existing, contents)
-    ):
+    default_mode = options.new_file_mode if existing is None else _get_permissions(existing)
+    mode = options.mode
+    if not mode and options.is_group_readable and gid >= 0:
+        mode = default_mode | stat.S_IRGRP
+    if existing is not None and _has_attributes(existing, mode, uid, gid) and _has_contents(path, existing, contents):
         return False
     if options.create_directories:
         path.parent.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
-    mode = options.mode or (options.new_file_mode if existing is None else _get_permissions(existing))
+    mode = mode or default_mode
     with _write_atomically(path, contents, mode, existing if options.preserve_owner else None, (uid, gid)):
         if options.backup and existing is not None and not path.is_symlink():  # a link's target stays as it is
             _back_up(path)

@@ -8,7 +8,13 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.agent.atomic_file import FileOptions, read_regular_file, remove_temporary_files, replace_file
+from strongroom_node.agent.atomic_file import (
+    NEW_FILE_MODE,
+    FileOptions,
+    read_regular_file,
+    remove_temporary_files,
+    replace_file,
+)
 from strongroom_node.agent.config.schema import TemplateConfig
 from strongroom_node.agent.errors import describe_error
 from strongroom_node.agent.template import FileWrite, Result
@@ -16,7 +22,9 @@ from strongroom_node.agent.template import FileWrite, Result
 _log: Final = structlog.get_logger("agent.template")
 
 
-def write_outputs(config: TemplateConfig, result: Result, *, is_first_write: bool, is_rewrite: bool) -> bool:
+def write_outputs(
+    config: TemplateConfig, result: Result, default_perms: int = 0, *, is_first_write: bool, is_rewrite: bool
+) -> bool:
     """Write a complete result, and return whether any file changed. This blocks. Raises OSError.
 
     The destination comes last, so that a program that watches it finds the other files in place.
@@ -31,9 +39,10 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first_write: boo
     if config.destination:
         options = FileOptions(
             mode=config.perms,
-            new_file_mode=config.default_perms or (0o640 if config.group else 0o600),
+            new_file_mode=default_perms or NEW_FILE_MODE,
             user=config.user,
             group=config.group,
+            is_group_readable=True,
             preserve_owner=True,
             backup=config.backup,
             create_directories=config.create_dest_dirs,

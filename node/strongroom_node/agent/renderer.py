@@ -16,7 +16,14 @@ from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.outputs import write_outputs
 from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.schedule import DEFAULT_WAIT, Burst, extend_burst
-from strongroom_node.agent.template import Dependency, EvaluationInputs, PluginOutput, Result, TemplateError
+from strongroom_node.agent.template import (
+    Dependency,
+    EvaluationInputs,
+    MissingValueError,
+    PluginOutput,
+    Result,
+    TemplateError,
+)
 from strongroom_node.agent.template_source import LoadedTemplate, describe_template_error
 
 DISCOVERY_ROUNDS_MAX: Final = 16
@@ -88,7 +95,7 @@ class Renderer:
         self._wake.set()
 
     async def run(self) -> None:
-        """Render until cancelled. Raises AgentFailed under `exit_on_retry_failure`."""
+        """Render until cancelled. Raises AgentFailed under `exit_on_retry_failure` or `exit_after_auth`."""
         while True:
             self._wake.clear()
             for job in self._jobs:
@@ -123,7 +130,11 @@ class Renderer:
                 job.delivered.used if job.delivered else ()
             )
             job.discovery_rounds = 0
-            self._record_failure(job, describe_template_error(job.loaded_template.config, error))
+            reason = describe_template_error(job.loaded_template.config, error)
+            if isinstance(error, MissingValueError):
+                self._record_missing_value(job, reason)
+            else:
+                self._record_failure(job, reason)
             return
         for certificate in result.certificates_with_lost_key:
             _log.info(
@@ -201,7 +212,12 @@ class Renderer:
         try:
             # Write in a thread, because a slow disk must not delay the renewal of the token and the leases.
             is_changed = await asyncio.to_thread(
-                write_outputs, config, result, is_first_write=previous is None, is_rewrite=previous is result
+                write_outputs,
+                config,
+                result,
+                runtime.config.default_perms,
+                is_first_write=previous is None,
+                is_rewrite=previous is result,
             )
         except OSError as error:
             job.write_failures += 1
@@ -218,6 +234,15 @@ class Renderer:
         job.delivered, job.error, job.write_failures = result, "", 0
         job.rewrite_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
         return is_changed or (bool(config.variable) and (previous is None or previous.output != result.output))
+
+    def _record_missing_value(self, job: _TemplateJob, reason: str) -> None:
+        """Record an error that Vault does not have. It must not stop an agent whose previous output is in use."""
+        config = self._runtime.config
+        if job.delivered is None and config.exit_after_auth and config.exec is None:
+            raise AgentFailed(f"template {job.name}: {reason}")
+        # Unlike `Path.is_file`, this returns False for any error.
+        has_output = job.delivered is not None or os.path.isfile(job.loaded_template.config.destination)  # noqa: PTH113
+        self._record_failure(job, reason, is_final=not has_output)
 
     def _record_failure(self, job: _TemplateJob, reason: str, *, is_final: bool = True) -> None:
         self._runtime.metrics.increment("template.failure")

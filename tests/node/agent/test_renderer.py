@@ -37,12 +37,15 @@ async def test_each_secret_change_is_rendered_through_the_watch(app):
         ('perms = "0400"', "0644", None, 0o400),
         ("", "", 0o644, 0o644),
         ("", "0644", 0o600, 0o600),
+        (f'group = "{os.getegid()}"', "", 0o600, 0o640),
+        (f'group = "{os.getegid()}"', "", 0o664, 0o664),
+        (f'group = "{os.getegid()}"\n perms = "0600"', "", 0o640, 0o600),
     ],
 )
 async def test_new_file_is_private_unless_a_setting_shares_it(app, setting, variable, existing_mode, mode):
     path = app.directory / "out"
     if existing_mode:
-        path.touch()
+        path.write_text("text")
         path.chmod(existing_mode)
     config = app.configure(app.template("out", "text", setting), "exit_after_auth = true")
     async with running_agent(config, STRONGROOM_TEMPLATE_PERMS=variable) as agent:
@@ -282,16 +285,52 @@ async def test_a_reload_applies_templates_and_ignores_an_invalid_configuration(a
     assert "some changes need a restart: settings=pid_file\n" in log.getvalue()
 
 
-async def test_file_stays_while_a_printed_key_is_missing(app, log):
+@pytest.mark.parametrize("setting", ["", EXIT_ON_FAILURE])
+async def test_file_stays_while_a_printed_key_is_missing(app, log, setting):
     app.put("a", "MARKED-0")
-    async with running_agent(app.configure(app.template("out", app.value_of("a"), count_runs(app)))) as agent:
+    config = app.configure(app.template("out", app.value_of("a"), count_runs(app)), setting)
+    async with running_agent(config) as agent:
         await agent.wait_for(lambda: app.read("runs"))
         app.write(f"secret/data/{app.name}/a", data={"other": "MARKED"})
+        await agent.wait_for(lambda: agent.metric("template.failure"))
+    async with running_agent(config) as agent:
         await agent.wait_for(lambda: agent.metric("template.failure"))
         assert (app.read("out"), app.read("runs")) == ("MARKED-0", "run\n")
         app.put("a", "MARKED-1")
         await agent.wait_for(lambda: app.read("out") == "MARKED-1")
     assert "map has no entry for key" in log.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("setting", "template_setting", "contents"),
+    [
+        (EXIT_ON_FAILURE, "", None),
+        (EXIT_ON_FAILURE, "error_on_missing_key = true", "old"),
+        ("exit_after_auth = true", "", None),
+        ("exit_after_auth = true", "error_fatal = false", "old"),
+    ],
+)
+async def test_missing_key_stops_an_agent_that_cannot_go_on_without_it(app, setting, template_setting, contents):
+    app.write(f"secret/data/{app.name}/a", data={"other": "MARKED"})
+    if contents:
+        (app.directory / "out").write_text(contents)
+    async with running_agent(app.configure(app.template("out", app.value_of("a"), template_setting), setting)) as agent:
+        with pytest.raises(AgentFailed, match='map has no entry for key "value"'):
+            await agent.wait_for(lambda: False)
+    assert app.read("out") == contents
+
+
+async def test_range_prints_a_null_field_of_a_response_unless_a_user_has_stored_it(app):
+    app.write(f"sys/mounts/{app.name}/kv", type="kv")
+    app.write(f"{app.name}/kv/a", password=None)
+    contents = '{{ range $k, $v := (secret "PATH").Data }}{{ $k }}: {{ $v }};{{ end }}'
+    paths = {"kv": f"{app.name}/kv/a", "lookup": "auth/token/lookup-self"}
+    templates = [app.template(name, contents.replace("PATH", path)) for name, path in paths.items()]
+    (app.directory / "root").write_text(app.root_token)  # its expire_time is null
+    login = f'auto_auth {{ method "token_file" {{ config = {{ token_file_path = "{app.directory}/root" }} }} }}'
+    async with running_agent(app.configure(login, *templates)) as agent:
+        await agent.wait_for(lambda: app.read("lookup") and (app.read("kv") or agent.metric("template.failure")))
+    assert (app.read("kv"), "expire_time: <no value>;" in app.read("lookup")) == (None, True)
 
 
 async def test_missing_key_is_printed_if_error_on_missing_key_is_false(app):

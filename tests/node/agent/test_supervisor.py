@@ -44,9 +44,12 @@ async def test_ten_changes_within_a_second_cause_one_restart(app):
     assert list_events(app)[3:] == ["stop"]  # and the agent exited with 0, although the child did with 9
 
 
-async def test_child_keeps_its_variable_while_the_key_is_missing(app):
+@pytest.mark.parametrize("setting", ["", "template_config { exit_on_retry_failure = true }", "exit_after_auth = true"])
+async def test_child_keeps_its_variable_while_the_key_is_missing(app, setting):
     clock = ManualClock()
-    async with running_agent(configure(app, LOOP), clock) as agent:
+    config = configure(app, LOOP)
+    config.write_text(f"{config.read_text()}\n{setting}")
+    async with running_agent(config, clock) as agent:
         await agent.wait_for(lambda: list_events(app), step=0.05)
         app.write(f"secret/data/{app.name}/a", data={"other": "MARKED"})
         await agent.wait_for(lambda: agent.metric("template.failure"), step=0.05)

@@ -172,9 +172,7 @@ class _Merger:
                     self.errors.append(f"{assignment[0]}: {error}")
         perms = self._environ.get(_PERMS_VARIABLE) or "0"
         if re.fullmatch("0?[0-7]{1,3}", perms):
-            self._fields["templates"] = tuple(
-                replace(template, default_perms=int(perms, 8)) for template in self._fields.get("templates", ())
-            )
+            self._fields["default_perms"] = int(perms, 8)
         else:
             self.errors.append(f"{_PERMS_VARIABLE} must be an octal file mode, such as 0644")
 

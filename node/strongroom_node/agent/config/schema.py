@@ -180,12 +180,13 @@ class TemplateConfig:
     create_dest_dirs: bool = setting(values.read_boolean, default=True)
     """Create missing directories at each write."""
     perms: int = setting(agent_values.read_file_mode, 0)
-    """The file's mode; 0 keeps that of the existing file. A new file then gets 0600, or 0640 if `group` is set, or 0644
-    in the container image. Set it and `user` if other users can create files in the directory."""
+    """The file's mode; 0 keeps that of the existing file. A new file then gets 0600, or 0644 in the container
+    image. Set it and `user` if other users can create files in the directory."""
     user: str = setting(values.read_string, "", aliases=("uid",))
     """The name or ID of the file's owner; by default that of the existing file."""
     group: str = setting(values.read_string, "", aliases=("gid",))
-    """The name or ID of the file's group; by default that of the existing file."""
+    """The name or ID of the file's group; by default that of the existing file. Without `perms`, the named group gets
+    read permission."""
     backup: bool = setting(values.read_boolean, default=False)
     """Keep the previous version as `DESTINATION.bak`."""
     sandbox_path: str = setting(values.read_string, "")
@@ -193,8 +194,6 @@ class TemplateConfig:
     wait: Wait | None = None
     command: CommandConfig | None = None
 
-    default_perms: int = 0
-    """The value of STRONGROOM_TEMPLATE_PERMS: the mode of a new file without `perms`."""
     variable: str = ""
     location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
     contents_location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
@@ -213,7 +212,8 @@ class TemplateSettings:
     """The `template_config` block. `watch` and `change_splay` are not in Vault."""
 
     exit_on_retry_failure: bool = setting(values.read_boolean, default=False)
-    """Exit with 1 after a template error, or when a secret or a write has failed more than `num_retries` times."""
+    """Exit with 1 after a template error, or when a secret or a write has failed more than `num_retries` times.
+    Printing a missing key counts only while the template has no file or variable."""
     static_secret_render_interval: float = setting(values.read_duration, 300.0)
     """The polling interval of secrets that are not watched. A modified or deleted destination is also restored at this
     interval."""
@@ -315,7 +315,8 @@ class AgentConfig:
     pid_file: str = setting(values.read_string, "")
     """A file that holds the process ID while the program runs."""
     exit_after_auth: bool = setting(values.read_boolean, default=False)
-    """Exit with 0 once every sink and template is written and the commands have run. No effect with `exec`."""
+    """Exit with 0 once every sink and template is written and the commands have run, or with 1 if a template prints a
+    missing key. No effect with `exec`."""
     disable_idle_connections: frozenset[str] = setting(agent_values.read_subsystems, frozenset())
     """Has the effect of `disable_keep_alives`."""
     disable_keep_alives: frozenset[str] = setting(agent_values.read_subsystems, frozenset())
@@ -338,6 +339,8 @@ class AgentConfig:
     auto_auth: AutoAuthConfig | None = None
     templates: tuple[TemplateConfig, ...] = ()
     env_templates: tuple[TemplateConfig, ...] = ()
+    default_perms: int = 0
+    """The value of STRONGROOM_TEMPLATE_PERMS: the mode of a template's new file without `perms`."""
     template_config: TemplateSettings = field(default_factory=TemplateSettings)
     exec: ExecConfig | None = None
     listeners: tuple[AgentListener, ...] = ()
