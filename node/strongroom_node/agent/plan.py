@@ -55,11 +55,7 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
     if settings.skip_verify:
         notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
-    for message, pattern in _iter_unmatched_denylist_patterns(config):
-        if name := find_intended_name(pattern, DEPENDENCY_FUNCTIONS):  # these reach the host or the server
-            errors.append(f"{message}; did you mean {name}?")
-        else:
-            notices.append(message)
+    errors += _iter_denylist_errors(config)
     errors += [
         f"{template.config.source} is UTF-16, so it would be copied without being rendered; save it as UTF-8"
         for template in templates
@@ -72,13 +68,16 @@ def _is_utf16(source: bytes) -> bool:
     return source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"{\0{" in source
 
 
-def _iter_unmatched_denylist_patterns(config: AgentConfig) -> Iterator[tuple[str, str]]:
-    """Yield a message and the pattern for each entry that disables nothing, such as a function for Consul."""
+def _iter_denylist_errors(config: AgentConfig) -> Iterator[str]:
+    """Describe each entry that misspells a function which reaches the host or the server.
+
+    Any other entry that matches nothing is harmless, such as one for a function of Consul.
+    """
     for template in (*config.templates, *config.env_templates):
         for number, pattern in enumerate(template.function_denylist, 1):
-            if not match_functions(pattern):
+            if not match_functions(pattern) and (name := find_intended_name(pattern, DEPENDENCY_FUNCTIONS)):
                 problem = f"entry {number} of function_denylist matches no function that can be disabled"
-                yield f"{template.location}: {problem}", pattern
+                yield f"{template.location}: {problem}; did you mean {name}?"
 
 
 def _is_own_listener(server: SplitResult, config: AgentConfig) -> bool:

@@ -22,21 +22,21 @@ def load(tmp_path, monkeypatch):
     return load
 
 
-def test_a_denylist_entry_that_disables_nothing_is_reported(load):
-    (notice,) = load(format_template(more='function_denylist = ["plugin", "sprig_*", "service"]')).notices
-    assert notice.startswith("agent.hcl:4")
-    assert "entry 3 of function_denylist matches no function" in notice
-
-
 @pytest.mark.parametrize(("entry", "name"), [("writetofile", "writeToFile"), ("plugins", "plugin"), ("files", "file")])
 def test_misspelled_denylist_entry_is_rejected(load, entry, name):
     (error,) = load(format_template(more=f'function_denylist = ["{entry}"]')).errors
-    assert error.endswith(f"matches no function that can be disabled; did you mean {name}?")
+    assert error.startswith("agent.hcl:4")
+    assert error.endswith(
+        f"entry 1 of function_denylist matches no function that can be disabled; did you mean {name}?"
+    )
 
 
-@pytest.mark.parametrize("entry", ["sprig_expandenv", "sprig_getHostByName", "key", "nomadVar", "tree", "slice"])
+@pytest.mark.parametrize(
+    "entry", ["plugin", "sprig_*", "sprig_expandenv", "sprig_getHostByName", "key", "nomadVar", "tree", "slice"]
+)
 def test_denylist_entry_for_a_function_of_vault_is_accepted(load, entry):
-    assert not load(format_template(more=f'function_denylist = ["{entry}"]')).errors
+    plan = load(format_template(more=f'function_denylist = ["{entry}"]'))
+    assert (plan.errors, plan.notices) == ((), ())
 
 
 @pytest.mark.parametrize("text", ["rw", "0649", "4755"])

@@ -2,15 +2,18 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from strongroom_client.common.variable_names import describe_variable
-from strongroom_node.agent.config.blocks import decode_fields, find_block, list_blocks, read_type
+from strongroom_node.agent.config.blocks import decode_fields, drop_items, find_block, list_blocks, read_type
 from strongroom_node.agent.config.methods import METHODS, REPLACEMENTS, explain_unsupported
 from strongroom_node.agent.config.schema import AutoAuthConfig, MethodConfig, SinkConfig, SinkFile
-from strongroom_node.config.decode import decode_block
+from strongroom_node.config.decode import SettingReaders, build_dataclass_readers, decode_block
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
+
+_LOGIN_SETTINGS: Final = ("mount_path", "namespace", "wrap_ttl")
+"""The settings of a method without which it would log in elsewhere, or expose its token."""
 
 
 def decode_auto_auth(block: Block, collector: NoticeCollector, environ: Mapping[str, str]) -> AutoAuthConfig:
@@ -20,12 +23,34 @@ def decode_auto_auth(block: Block, collector: NoticeCollector, environ: Mapping[
     if method_block is None:
         raise HCLError(block.position, 'auto_auth requires a "method" block')
     method = _decode_method(method_block, collector)
+    method_readers = build_dataclass_readers(MethodConfig)
+    for other_block in (block, *list_blocks(method_block.body, "config")):
+        _reject_misplaced(
+            other_block,
+            {name: method_readers[name] for name in _LOGIN_SETTINGS},
+            method,
+            "the method block, outside config",
+        )
     sinks = tuple(_decode_sink(sink, collector, environ) for sink in _list_sinks(block.body))
     if method.wrap_ttl and len(sinks) != 1:
         raise HCLError(method_block.position, "a method with wrap_ttl requires exactly one sink")
     if method.wrap_ttl and sinks[0].wrap_ttl:
         raise HCLError(method_block.position, "wrap_ttl cannot be set on both the method and the sink")
     return AutoAuthConfig(method=method, sinks=sinks, **fields)
+
+
+def _reject_misplaced(block: Block, readers: SettingReaders, config: object, place: str) -> None:
+    """Raise HCLError if a block has a setting of another block, with a value that `config` does not have anyway.
+
+    Vault ignores such a setting silently.
+    """
+    for item in block.body.items:
+        name = "mode" if item.name.lower() == "perms" else item.name.lower()  # `perms` is a template's name for it
+        if name in readers:
+            field_name, read = readers[name]
+            effective_value = config[field_name] if isinstance(config, dict) else getattr(config, field_name)
+            if str(read(item.name, item.value)).strip("/") != str(effective_value).strip("/"):
+                raise HCLError(item.position, f"{item.name} has no effect here", f"write {name} in {place}")
 
 
 def _list_sinks(body: ObjectValue) -> list[Block]:
@@ -64,6 +89,8 @@ def _decode_method_settings(method_type: str, block: Block, collector: NoticeCol
     settings = {name: setting.default for name, setting in method_settings.items()}
     for config in list_blocks(block.body, "config"):
         settings |= decode_block(readers, config.body, collector)
+    config_readers = {name: reader for name, reader in readers.items() if name != "type"}  # both blocks have a type
+    _reject_misplaced(block, config_readers, settings, "the method's config block")
     for name, setting in method_settings.items():
         is_ignored = setting.description is None
         if is_ignored and settings[name]:
@@ -88,6 +115,17 @@ def _decode_sink(block: Block, collector: NoticeCollector, environ: Mapping[str,
         sink = replace(sink, aad=environ.get(sink.aad_env_var, ""))
         if not sink.aad:
             collector.warn(f"aad_env_var names {describe_variable(sink.aad_env_var)}, which is not set", block.position)
+    file_readers = build_dataclass_readers(SinkFile)
+    sink_readers = {name: reader for name, reader in build_dataclass_readers(SinkConfig).items() if name != "type"}
+    _reject_misplaced(block, file_readers, sink.file, "the sink's config block")
+    for config in list_blocks(block.body, "config"):
+        _reject_misplaced(config, sink_readers, sink, "the sink block, outside config")
+        _reject_misplaced(
+            config._replace(body=drop_items(config.body, file_readers)),
+            file_readers,
+            sink.file,
+            "the sink's config block",
+        )
     checks = (
         (sink.type == "file", 'unknown sink type; use "file"'),
         (sink.file.path, 'a file sink requires "path" in its config block'),

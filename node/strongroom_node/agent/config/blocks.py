@@ -31,7 +31,7 @@ def find_block(parent: ObjectValue, name: str, labels: int = 0) -> Block | None:
 def decode_fields(
     config_type: type[Any], body: ObjectValue, collector: NoticeCollector, nested_blocks: Collection[str] = ()
 ) -> dict[str, Any]:
-    """Decode the settings that the dataclass `config_type` declares. An unknown key causes a warning."""
+    """Decode the settings that the dataclass `config_type` declares. See `decode_block` for unknown keys."""
     return decode_block(build_dataclass_readers(config_type), body, collector, nested_blocks)
 
 

@@ -31,7 +31,9 @@ def read_file_mode(name: str, value: Value) -> int:
     """
     if isinstance(value, hcl.Literal) and value.kind is hcl.Kind.NUMBER:
         number = values.read_integer(name, value)
-        if 0 <= number <= _PERMISSION_BITS:
+        if number == _PERMISSION_BITS:  # how JSON writes 0777; 0511 is no mode for a secret
+            return number
+        if 0 <= number < _PERMISSION_BITS:
             octal = int(value.text, 8) if _AMBIGUOUS_MODE.fullmatch(value.text) else number
             if number != octal and _is_plausible_mode(number) == _is_plausible_mode(octal):
                 hint = f'write "{octal:04o}", or "{number:04o}" as Vault reads it'

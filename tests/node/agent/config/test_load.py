@@ -1,6 +1,7 @@
 """Loading of agent and proxy configurations. Nothing here starts an agent."""
 
 import json
+import re
 import signal
 
 import pytest
@@ -148,7 +149,7 @@ def format_modes(written):
     ("written", "mode"),
     [
         *((written, int(written, 8)) for written in ("0", "400", "440", "444", "550", "644", "0400", "0200")),
-        *((str(mode), mode) for mode in (0o400, 0o440, 0o444, 0o500, 0o604, 0o640, 0o644, 0o660, 0o770)),
+        *((str(mode), mode) for mode in (0o400, 0o440, 0o444, 0o500, 0o604, 0o640, 0o644, 0o660, 0o770, 0o777)),
         ('"500"', 0o500),
     ],
 )
@@ -161,6 +162,66 @@ def test_numeric_file_mode_is_parsed(load, written, mode):
 def test_file_mode_that_could_be_octal_or_decimal_is_rejected(load, written, decimal_mode):
     hint = f'write "{written:0>4}", or "{decimal_mode}" as Vault reads it'
     assert [error.endswith(hint) for error in load(format_modes(written)).errors] == [True, True]
+
+
+def format_auto_auth(place, setting):
+    text = """auto_auth { AUTO_AUTH
+      method "approle" { METHOD
+        config = { role_id_file_path = "a"
+          METHOD_CONFIG
+        }
+      }
+      sink "file" { SINK
+        config = { path = "a"
+          SINK_CONFIG
+        }
+      }
+    }"""
+    return re.sub(r"\b[A-Z_]+\b", lambda word: setting if word[0] == place else "", text)
+
+
+@pytest.mark.parametrize(
+    ("place", "setting", "hint"),
+    [
+        *(
+            (place, setting, f"write {setting.split()[0]} in the method block, outside config")
+            for place in ("AUTO_AUTH", "METHOD_CONFIG")
+            for setting in ('wrap_ttl = "1m"', 'namespace = "team"', 'mount_path = "auth/other"')
+        ),
+        ("METHOD", "remove_secret_id_file_after_reading = false", "after_reading in the method's config block"),
+        ("METHOD", 'secret_id_response_wrapping_path = "a"', "wrapping_path in the method's config block"),
+        ("SINK_CONFIG", 'WRAP_TTL = "1m"', "write wrap_ttl in the sink block, outside config"),
+        ("SINK_CONFIG", 'dh_type = "curve25519"', "write dh_type in the sink block, outside config"),
+        ("SINK_CONFIG", 'perms = "0600"', "write mode in the sink's config block"),
+        ("SINK", 'perms = "0600"', "write mode in the sink's config block"),
+        ("SINK", "mode = 0600", "write mode in the sink's config block"),
+        ("SINK", "group = 7", "write group in the sink's config block"),
+    ],
+)
+def test_setting_in_the_wrong_block_of_auto_auth_is_rejected(load, place, setting, hint):
+    (error,) = load(format_auto_auth(place, setting)).errors
+    assert error.endswith(hint)
+
+
+@pytest.mark.parametrize(
+    ("place", "setting"),
+    [
+        ("METHOD_CONFIG", 'mount_path = "auth/approle/"'),
+        ("METHOD_CONFIG", 'role = "from the injector"'),
+        ("METHOD_CONFIG", 'min_backoff = "5s"'),
+        ("METHOD", 'role_id_file_path = "a"'),
+        ("SINK_CONFIG", "wrap_ttl = 0"),
+        ("SINK", "mode = 0640"),
+    ],
+)
+def test_misplaced_setting_whose_loss_is_harmless_only_warns(load, place, setting):
+    loaded = load(format_auto_auth(place, setting))
+    assert (loaded.errors, len(loaded.notices)) == ((), 1)
+
+
+def test_type_of_a_method_is_not_that_of_its_config_block(load):
+    method = 'method { type = "aws"\n config = { role = "a"\n type = "iam" } }'
+    assert not load(re.sub(r"(?s)method .*?(?=sink)", method, format_auto_auth("", ""))).errors
 
 
 def test_listener_with_a_chroot_namespace_is_rejected(load):
