@@ -33,9 +33,10 @@ from strongroom_node.policy.limits import (
     describe_excess,
     describe_memory_excess,
 )
+from strongroom_node.policy.patterns.matching import EXACT
+from strongroom_node.policy.patterns.segments import RuleMatch
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import ControlGroup, Policy, ResolvedRule
-from strongroom_node.policy.segments import EXACT, RuleMatch
 from strongroom_node.policy.table import DEFAULT_POLICY, RuleTable, estimate_table_bytes, list_conditional_policies
 from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.fields import Field

@@ -4,8 +4,8 @@ import re
 from typing import Final
 
 from strongroom_node.policy import capability
+from strongroom_node.policy.patterns.matching import EXACT, Priority
 from strongroom_node.policy.permission import Permission
-from strongroom_node.policy.segments import EXACT, Priority
 
 PLACEHOLDER: Final = "\0"
 """Placeholder for a template value that is unsafe in a path. It never occurs in a request path."""

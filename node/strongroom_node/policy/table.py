@@ -5,9 +5,10 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
 from strongroom_node.policy import capability
+from strongroom_node.policy.patterns.matching import compute_priority, is_match, is_segment_pattern
+from strongroom_node.policy.patterns.segments import RuleMatch, SegmentRules, estimate_index_bytes
 from strongroom_node.policy.permission import Permission, estimate_constraint_bytes, estimate_pattern_bytes
 from strongroom_node.policy.rules import ResolvedRule
-from strongroom_node.policy.segments import RuleMatch, SegmentRules, estimate_index_bytes
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
 
 DEFAULT_POLICY: Final = "default"
@@ -77,7 +78,7 @@ class RuleTable:
         prefixes: dict[str, Permission] = {}
         segments: dict[str, Permission] = {}
         for path, permission in self._patterns.items():
-            if _is_segment_pattern(path):
+            if is_segment_pattern(path):
                 segments[path] = permission
             elif path.endswith("*"):
                 prefixes[path[:-1]] = permission
@@ -85,7 +86,7 @@ class RuleTable:
                 self.exact[path] = permission
         self._exact_paths = sorted(self.exact)
         self._prefixes = sorted(prefixes)
-        self._prefix_rules = [_build_prefix_rule(path, prefixes[path]) for path in self._prefixes]
+        self._prefix_rules = [(compute_priority(f"{path}*"), prefixes[path]) for path in self._prefixes]
         self._parent_indexes = _find_parent_prefixes(self._prefixes)
         self._segments = SegmentRules(segments) if segments else None
         self.size_bytes = _TABLE_BYTES + _RULE_BYTES * len(self.rules)
@@ -143,7 +144,7 @@ class RuleTable:
         """Return whether any rule that grants something matches a path, even one that another rule overrides."""
         segments = path.split("/")
         return any(
-            rule.capabilities & ~capability.DENY and _matches(pattern, path, segments)
+            rule.capabilities & ~capability.DENY and is_match(pattern, path, segments)
             for _, pattern, rule in self.rules
         )
 
@@ -179,7 +180,7 @@ class RuleTable:
         As in Vault, a prefix rule loses its `*`, and a segment rule keeps it.
         """
         globs = {path: permission for path, (_, permission) in zip(self._prefixes, self._prefix_rules, strict=True)}
-        globs |= {path: permission for path, permission in self._patterns.items() if _is_segment_pattern(path)}
+        globs |= {path: permission for path, permission in self._patterns.items() if is_segment_pattern(path)}
         return (
             {path: self.exact[path].describe() for path in self._exact_paths},
             {path: globs[path].describe() for path in sorted(globs)},
@@ -211,34 +212,8 @@ def estimate_table_bytes(rules: Sequence[ResolvedRule], conditional_policies: Co
     patterns = {path for _, path, _ in rules}
     size_bytes = _TABLE_BYTES + _RULE_BYTES * len(rules) + sum(map(estimate_pattern_bytes, patterns))
     size_bytes += sum(estimate_constraint_bytes(rule) + 8 * len(rule.subscribe_event_types) for _, _, rule in rules)
-    size_bytes += estimate_index_bytes(filter(_is_segment_pattern, patterns))
+    size_bytes += estimate_index_bytes(filter(is_segment_pattern, patterns))
     return size_bytes + sum(map(estimate_table_bytes, _group_conditional_rules(rules, conditional_policies).values()))
-
-
-def _matches(pattern: str, path: str, segments: list[str]) -> bool:
-    """Return whether one pattern matches a path, which is also given as its segments."""
-    is_prefix = pattern.endswith("*")
-    if not _is_segment_pattern(pattern):
-        return path.startswith(pattern[:-1]) if is_prefix else path == pattern
-    *parts, last = pattern.split("/")
-    if len(segments) <= len(parts) or any(
-        part not in ("+", segment) for part, segment in zip(parts, segments, strict=False)
-    ):
-        return False
-    if is_prefix:
-        return segments[len(parts)].startswith(last[:-1])
-    return len(segments) == len(parts) + 1 and last in ("+", segments[-1])
-
-
-def _is_segment_pattern(path: str) -> bool:
-    """Return whether a pattern has a `+` segment. As in Vault, `a/+b` counts too, although `+b` matches literally."""
-    return path == "+" or "/+" in path or path.startswith("+/")
-
-
-def _build_prefix_rule(path: str, permission: Permission) -> RuleMatch:
-    """Return the `Priority` and the permission of the rule whose pattern is `path` followed by `*`."""
-    encoded = path.encode()
-    return (len(encoded), False, 0, len(encoded), encoded), permission
 
 
 def _find_parent_prefixes(sorted_paths: list[str]) -> list[int]:

@@ -41,6 +41,10 @@ def test_non_utf8_policy_is_rejected_from_file_and_stdin(strongroom, vault: Fake
         ("secret/team", True),
         ("secret/tea*", True),
         ("secret/database/x", True),
+        ("secret/config/*", True),
+        ("secret/config/db", True),
+        ("secret/config", False),
+        ("secret/config*", False),
         ("secret/data/team/*", False),
         ("secret/metadata", False),
         ("secret/meta*", False),
@@ -113,6 +117,11 @@ def test_restriction_without_a_kv_v2_prefix_is_rejected(strongroom, vault: FakeV
 def test_restriction_that_also_covers_the_kv_v2_path_is_accepted(strongroom, vault: FakeVault, rules) -> None:
     outcome = write_rules(strongroom, vault, rules)
     assert (outcome.code, outcome.err) == (0, "")
+
+
+def test_restriction_below_the_config_route_is_rejected(strongroom, vault: FakeVault) -> None:
+    outcome = write_rules(strongroom, vault, {"secret/config/*": DENY})
+    assert (outcome.code, outcome.err.endswith("Did you mean secret/data/config/*?\n")) == (1, True)
 
 
 def test_empty_constraint_without_a_kv_v2_prefix_gets_only_a_warning(strongroom, vault: FakeVault) -> None:

@@ -7,11 +7,12 @@ from hypothesis import strategies as st
 from support.harness.faults.pauses import gc_disabled
 from support.suites.acl_oracle import oracle_capabilities
 
-from strongroom_node.policy import capability, segments
+from strongroom_node.policy import capability
 from strongroom_node.policy.acl import PolicySet, compile_policies
 from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS
 from strongroom_node.policy.impact import decide_without_parameters
 from strongroom_node.policy.parse import parse_policy
+from strongroom_node.policy.patterns import segments
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import IdentityContext

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
 from strongroom_node import hcl
+from strongroom_node.policy.patterns.matching import compute_priority, is_match
 
 KV_V2_PREFIXES: Final = ("config", "data", "delete", "destroy", "detailed-metadata", "metadata", "subkeys", "undelete")
 """The first segments of the routes of KV version 2. A test compares them with the engine's."""
@@ -36,8 +37,8 @@ def find_misplaced_rules(policy: str, mounts: Collection[str]) -> Iterator[Mispl
         if not mount or _can_match_kv_v2(key):
             continue
         intended_path = f"{mount}{'metadata' if key.endswith('/') else 'data'}/{key}"
-        patterns = [pattern for pattern in restrictions if _is_match(pattern, intended_path)]
-        applied_names = restrictions[max(patterns, key=_rank_pattern)] if patterns else set()
+        patterns = [pattern for pattern in restrictions if is_match(pattern, intended_path, intended_path.split("/"))]
+        applied_names = restrictions[max(patterns, key=compute_priority)] if patterns else set()
         if names and ("deny" in applied_names or names <= applied_names):
             continue
         message = (
@@ -73,15 +74,6 @@ def _can_match_kv_v2(key: str) -> bool:
     first_segment, slash, _ = key.partition("/")
     if not slash and first_segment.endswith("*"):
         return any(prefix.startswith(first_segment[:-1]) for prefix in KV_V2_PREFIXES)
+    if first_segment == "config":
+        return not slash  # the only route without paths below it
     return first_segment in {"", "+", *KV_V2_PREFIXES} or "{{" in first_segment
-
-
-def _is_match(pattern: str, path: str) -> bool:
-    segments = ("[^/]+" if segment == "+" else re.escape(segment) for segment in pattern.removesuffix("*").split("/"))
-    return re.fullmatch("/".join(segments) + (".*" if pattern.endswith("*") else ""), path) is not None
-
-
-def _rank_pattern(pattern: str) -> tuple[int, bool, int, int]:
-    """Order patterns as the server does, which applies only the most specific one that matches."""
-    first_wildcard = len(re.split(r"[+*]", pattern)[0])
-    return first_wildcard, not pattern.endswith("*"), -pattern.count("+"), len(pattern)

@@ -6,7 +6,7 @@ A segment with a template is treated as if it could have any value.
 from itertools import zip_longest
 
 from strongroom_node.policy.denials import WildcardDenial
-from strongroom_node.policy.segments import Priority
+from strongroom_node.policy.patterns.matching import Priority
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
 
 

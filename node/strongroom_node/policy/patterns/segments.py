@@ -8,19 +8,11 @@ thousands.
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
+from strongroom_node.policy.patterns.matching import Priority, compute_priority
 from strongroom_node.policy.permission import Permission
 
-Priority: TypeAlias = tuple[int, bool, int, int, bytes]
-"""Sort key of a rule; the greatest wins.
-
-It holds the offset of the first wildcard, whether there is no trailing `*`, the negated count of `+`, the length and
-the pattern. Offsets and lengths are in UTF-8 bytes.
-"""
 RuleMatch: TypeAlias = tuple[Priority, Permission]
 """A rule as a path lookup returns it: its priority and its permission."""
-
-EXACT: Final[Priority] = (1 << 62, True, 0, 0, b"")
-"""The priority of a rule without wildcards."""
 
 RULES_PER_BLOCK_MAX: Final = 4096
 """The maximum number of rules per `_Block`.
@@ -185,10 +177,6 @@ def estimate_index_bytes(patterns: Iterable[str]) -> int:
 
 
 def _split_rule(pattern: str, permission: Permission) -> _Rule:
-    is_prefix = pattern.endswith("*")
-    text = pattern.removesuffix("*")
-    segments = text.split("/")
-    encoded = text.encode()
-    priority = encoded.find(b"+"), not is_prefix, -segments.count("+"), len(encoded), encoded
-    tail = segments.pop() if is_prefix else None
-    return _Rule((priority, permission), segments, tail)
+    segments = pattern.removesuffix("*").split("/")
+    tail = segments.pop() if pattern.endswith("*") else None
+    return _Rule((compute_priority(pattern), permission), segments, tail)
