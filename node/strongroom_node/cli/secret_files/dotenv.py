@@ -27,6 +27,7 @@ _QUOTE_ADVICE: Final = {
 }
 _SUBSTITUTION: Final = re.compile(r"`|\$[\w{(\[@*#?$!-]", re.ASCII)
 _UNQUOTED_SUBSTITUTION: Final = re.compile(r"""(^|:)~[\w+-]*(/|:|\Z)|\$['"]|[<>]\(|\\([ $`'"#\\]|\Z)""", re.ASCII)
+_TYPOGRAPHIC_QUOTING: Final = re.compile(rf"""[\u2018-\u201e].*[\u2018-\u201e"']({_SPACE}+#.*)?""")
 _PADDED_LINE: Final = re.compile(r"([\w-]+)(=+)", re.ASCII)
 _WORDS: Final = re.compile(
     r"[A-Z\d_-]+|[a-z\d_-]+|.*__.*|[A-Z]{0,4}[a-z]{2,}\d*([_-]*[A-Z]{1,4}[a-z]{2,}\d*)*(Id|[A-Z]{2,4})?", re.ASCII
@@ -59,7 +60,9 @@ def parse_dotenv(text: str) -> tuple[dict[str, Any], list[str]]:
     previous_source = ""
     while position < len(text):
         end = text.index("\n", position)
-        if not BLANK_LINE.match(text, position, end):
+        if BLANK_LINE.match(text, position, end):
+            previous_source = ""
+        else:
             assignment = ASSIGNMENT.match(text, position, end)
             if assignment is None:
                 is_comment = text[position:end].lstrip(_SPACES).startswith(("//", "/*", ";"))
@@ -93,10 +96,9 @@ def _reject_continuation(line: str, previous_source: str, line_number: int) -> N
     tail = previous_source[-_WRAPPED_LINE_CHARS_MIN:]
     is_wrapped = len(tail) == _WRAPPED_LINE_CHARS_MIN and re.fullmatch(r"(?![\da-fA-F]+$)[\w+/-]+", tail, re.ASCII)
     is_encoded = len(line) % 4 == 0 and name[-1] in "AEIMQUYcgkosw048"  # the bits before the padding are zero
-    is_random = is_encoded and not _WORDS.fullmatch(name)
+    is_name = _WORDS.fullmatch(name) and not (is_wrapped and name.isalnum())  # a short last line can look like a word
     is_long = len(name) >= _RANDOM_NAME_CHARS_MIN and name.isalnum()
-    is_last_line = is_wrapped and is_encoded and name.isalnum()
-    if is_last_line or ((is_wrapped or is_long) and (is_random or len(padding) > 1)):
+    if (is_wrapped or is_long) and ((is_encoded and not is_name) or len(padding) > 1):
         raise ValueError(
             f"Line {line_number} looks like the rest of a value. A value with several lines needs quotes. "
             'For an empty value, write KEY="".'
@@ -135,7 +137,7 @@ def _has_substitution(source: str, value: str) -> bool:
 
 
 def _find_quoting_mistake(key: str, source: str, value: str) -> str:
-    if source.startswith(tuple("\u201c\u201d\u2018\u2019\u201e")):
+    if _TYPOGRAPHIC_QUOTING.fullmatch(source):
         return f"the typographic quotes would be part of the value of {key}. Use straight quotes."
     if re.match(r'"[A-Za-z]:\\(?!\\)', source) and re.search(r"[\n\r\t]", value):
         return f"\\n, \\r or \\t in {key} would become a control character. Put a Windows path in single quotes."

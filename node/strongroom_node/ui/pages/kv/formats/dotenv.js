@@ -11,6 +11,7 @@ const QUOTE_ADVICE = {
 };
 const SUBSTITUTION = /`|\$[\w{([@*#?$!-]/;
 const UNQUOTED_SUBSTITUTION = /(^|:)~[\w+-]*(\/|:|$)|\$['"]|[<>]\(|\\([ $`'"#\\]|$)/;
+const TYPOGRAPHIC_QUOTING = /^[\u2018-\u201e].*[\u2018-\u201e"'](\s+#.*)?$/s;
 const WORDS = /^([A-Z\d_-]+|[a-z\d_-]+|.*__.*|[A-Z]{0,4}[a-z]{2,}\d*([_-]*[A-Z]{1,4}[a-z]{2,}\d*)*(Id|[A-Z]{2,4})?)$/;
 const WRAPPED_LINE_CHARS_MIN = 60; // encoders wrap base64 after 60, 64 or 76 characters
 const RANDOM_NAME_CHARS_MIN = 22; // 128 bits in base64
@@ -59,8 +60,8 @@ function rejectContinuation(line, previousSource, lineNumber) {
 	const isEncoded = line.length % 4 === 0 && /[AEIMQUYcgkosw048]$/.test(name); // the bits before the padding are zero
 	const isAlphanumeric = !/[_-]/.test(name);
 	const isLong = name.length >= RANDOM_NAME_CHARS_MIN && isAlphanumeric;
-	const isLastLine = isWrapped && isEncoded && isAlphanumeric;
-	if (isLastLine || ((isWrapped || isLong) && ((isEncoded && !WORDS.test(name)) || padding.length > 1)))
+	const isName = WORDS.test(name) && !(isWrapped && isAlphanumeric); // a short last line can look like a word
+	if ((isWrapped || isLong) && ((isEncoded && !isName) || padding.length > 1))
 		throw new Error(
 			`Line ${lineNumber} looks like the rest of a value. A value with several lines needs quotes. For an empty value, write KEY="".`,
 		);
@@ -84,7 +85,10 @@ export function parseDotenv(lines) {
 	const warnings = [];
 	let previousSource = "";
 	for (let index = 0; index < lines.length; index++) {
-		if (/^\s*(#|$)/.test(lines[index])) continue;
+		if (/^\s*(#|$)/.test(lines[index])) {
+			previousSource = "";
+			continue;
+		}
 		const [, key, first] = lines[index].match(ASSIGNMENT) ?? [];
 		if (!key) {
 			const isComment = /^\s*(\/[/*]|;)/.test(lines[index]);
@@ -97,7 +101,7 @@ export function parseDotenv(lines) {
 		previousSource = [first, ...lines.slice(index + 1, index + 1 + span)].join("\n").trim();
 		if ((values.get(key) ?? value) !== value)
 			throw new Error(`${line}: ${key} appears twice, with different values. Remove one.`);
-		if (/^\s*[“”‘’„]/.test(first))
+		if (TYPOGRAPHIC_QUOTING.test(previousSource))
 			throw new Error(`${line}: the typographic quotes would be part of the value of ${key}. Use straight quotes.`);
 		if (/^\s*"[A-Za-z]:\\(?!\\)/.test(first) && /[\n\r\t]/.test(value))
 			throw new Error(
