@@ -25,18 +25,21 @@ _SOURCE_CODE_START: Final = re.compile(r'\s*(\{\s*"|\[\s*[{"]|path\s+"|(ALTER|CR
 _BASE64_HINT: Final = (
     "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
 )
-_BASE64_LINE: Final = re.compile(r"(?![\da-fA-F]+$)(?:[A-Za-z\d+/]{64}|[A-Za-z\d+/]{76})", re.ASCII)
-"""`openssl base64` wraps its output after 64 characters, and `base64` after 76."""
-_BASE64_CONTINUATION: Final = re.compile(
-    r"(?:[A-Za-z\d+/]{4}){0,18}(?:[A-Za-z\d+/]{4}|[A-Za-z\d+/]{2}[AEIMQUYcgkosw048]=|[A-Za-z\d+/][AQgw]==)", re.ASCII
-)
+_BASE64_LINE: Final = re.compile(r"(?![\da-fA-F]+$)(?:[\w+/-]{60}|[\w+/-]{64}|[\w+/-]{76})", re.ASCII)
+"""A full line of base64, base64url or base32. Encoders wrap their output after 60, 64 or 76 characters."""
+_BASE64_CONTINUATION: Final = re.compile(r"(?=(?:.{4}){1,19}$)[\w+/-]+(?:==+|[AEIMQUYcgkosw048]=)?", re.ASCII)
 """One more line. The bits before the padding are zero."""
+_EMPTY_PAIR: Final = re.compile(r"(?:[A-Z\d]+(?:[_-][A-Z\d]+)+|[a-z\d]+(?:[_-][a-z\d]+)+)=", re.ASCII)
+"""A name such as `API_KEY=`, which is hardly the end of base64url."""
 _SPLIT_VALUE_MESSAGE: Final = (
     'the value of "{key}" looks like base64 that the shell split into several arguments. Quote it: {key}="$(...)". '
     "If the next argument is a key with an empty value, put that one first"
 )
 _FILE_KEY_MESSAGE: Final = (
     '"{key}" is in a file and in an argument, so its value would be a list of both. Remove one of them'
+)
+_ARGUMENT_KEY_MESSAGE: Final = (
+    '"{key}" is in an argument and in a file after it, whose value would replace the argument\'s. Remove one of them'
 )
 
 
@@ -51,6 +54,7 @@ def parse_data(arguments: Sequence[str], streams: Streams, *, is_secret: bool = 
     _check_split_base64(arguments)
     data: dict[str, Any] = {}
     file_keys: set[str] = set()
+    argument_keys: set[str] = set()
     stdin_arguments = [argument for argument in arguments if argument == "-" or argument.partition("=")[2] == "-"]
     for argument in filter(None, arguments):  # a script's "$MORE" may expand to an empty string
         try:
@@ -58,12 +62,16 @@ def parse_data(arguments: Sequence[str], streams: Streams, *, is_secret: bool = 
                 raise ValueError("standard input can be read only once")  # noqa: TRY301  -- reported like the rest
             if argument == "-" or argument.startswith("@"):
                 document = _parse_document(argument, streams, is_secret=is_secret)
+                for key, value in document.items():
+                    if key in argument_keys and data[key] != value:
+                        raise UsageFailed(f"{_PARSE_ERROR}: {_ARGUMENT_KEY_MESSAGE.format(key=escape_controls(key))}")
                 data |= document
                 file_keys |= {key for key, value in document.items() if not isinstance(value, list)}
             elif is_secret and (key := argument.partition("=")[0]) in file_keys:
                 raise UsageFailed(f"{_PARSE_ERROR}: {_FILE_KEY_MESSAGE.format(key=escape_controls(key))}")
             else:
                 _add_pair(data, argument, streams)
+                argument_keys.add(argument.partition("=")[0])
         except ValueError as error:
             raise UsageFailed(f'{_PARSE_ERROR}: invalid key/value pair "{argument}": {error}') from error
     return data
@@ -85,7 +93,11 @@ def _check_split_base64(arguments: Sequence[str]) -> None:
     """
     for argument, following in pairwise(arguments):
         key, _, value = argument.partition("=")
-        if _BASE64_LINE.fullmatch(value) and _BASE64_CONTINUATION.fullmatch(following):
+        if (
+            _BASE64_LINE.fullmatch(value)
+            and _BASE64_CONTINUATION.fullmatch(following)
+            and not _EMPTY_PAIR.fullmatch(following)
+        ):
             raise UsageFailed(f"{_PARSE_ERROR}: {_SPLIT_VALUE_MESSAGE.format(key=escape_controls(key))}")
 
 

@@ -16,7 +16,7 @@ Completion = Literal[
 """What the shell completes for an argument or a flag's value. `auth-paths` are auth methods with the prefix `auth/`."""
 BOOLEAN_KINDS: Final = frozenset({"bool", "*bool"})
 COMMAND_OPTIONS: Final = "Command Options"
-_TYPOGRAPHIC_DASHES: Final = frozenset("\u2013\u2014\u2212")
+_TYPOGRAPHIC_DASHES: Final = "\u2010\u2011\u2012\u2013\u2014\u2015\u2212\ufe58\ufe63\uff0d"
 """Word processors and web pages replace the dashes of a flag with these."""
 
 
@@ -143,8 +143,8 @@ def parse_flags(
         if forwards_arguments and arguments:
             arguments.extend(words[position - 1 :])
             break
-        if word[:1] in _TYPOGRAPHIC_DASHES and (name := word[1:].partition("=")[0]) in flags_by_name:
-            raise UsageFailed(f"bad flag syntax: {word[0]}{name} starts with a typographic dash. Write -{name}")
+        if word and word[0] in _TYPOGRAPHIC_DASHES:
+            raise UsageFailed(_describe_typographic_dash(word.partition("=")[0]))
         if not word.startswith("-") or word == "-":
             arguments.append(word)
             continue
@@ -182,6 +182,11 @@ def _describe_unknown_flag(word: str, name: str) -> str:
     if not name or name.startswith("-"):
         return f"bad flag syntax: {word}"
     return f"flag provided but not defined: -{name}"
+
+
+def _describe_typographic_dash(text: str) -> str:
+    name = text.translate(dict.fromkeys(map(ord, _TYPOGRAPHIC_DASHES), "-")).lstrip("-")
+    return f'bad flag syntax: {text} starts with a typographic dash. Write -{name}, or put "--" before an argument'
 
 
 def _suggest_flag(name: str, flag_names: Sequence[str]) -> str:

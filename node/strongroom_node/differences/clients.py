@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_node.differences.row import NO_EFFECT, NOT_COMPARED, SAME, Difference
 
 MISTYPED_FLAG: Final = Difference(
-    request="An unknown flag after the path, or a flag with a typographic dash",
+    request="An unknown flag after the path, a flag with a typographic dash, or `wrap-ttl=` without its dash",
     strongroom="Rejected. A key that starts with a dash needs `--`",
     vault="Accepted, as data",
     openbao="Accepted, as data",
@@ -13,7 +13,7 @@ MISTYPED_FLAG: Final = Difference(
     handback=NO_EFFECT,
 )
 BLANK_INPUT: Final = Difference(
-    request="A blank file or pipe as a value or a policy",
+    request="A blank file or pipe as a value or a policy; an empty argument as the only data",
     strongroom="Rejected. `KEY=` sends an empty value",
     vault="Accepted",
     openbao="Accepted",
@@ -29,8 +29,8 @@ SPLIT_BASE64: Final = Difference(
     handback=NO_EFFECT,
 )
 REPEATED_KEY: Final = Difference(
-    request="A key twice in a JSON file, or with two values in a flag such as `-metadata`; a key of `kv put` in a "
-    "file and then in an argument",
+    request="A key with two values in a JSON file, in a flag such as `-metadata`, or in an argument and a later file; "
+    "a key of `kv put` in a file and then in an argument",
     strongroom="Rejected",
     vault="Accepted: the last value wins, or both become a list",
     openbao="Accepted: the last value wins, or both become a list",
@@ -70,8 +70,8 @@ TEMPLATE_FILE_MODE: Final = Difference(
     handback=NO_EFFECT,
 )
 INEFFECTIVE_AGENT_SETTING: Final = Difference(
-    request="An agent with a mode such as `500`, a template in UTF-16, a misspelled entry of `function_denylist`, or "
-    "a listener's `chroot_namespace`",
+    request="An agent with a mode such as `500`, a template in UTF-16, a misspelled entry of `function_denylist`, "
+    "a listener's `chroot_namespace`, or a setting of `auto_auth` in the wrong block, such as `wrap_ttl` in `config`",
     strongroom="Rejected",
     vault="Accepted",
     openbao=NOT_COMPARED,

@@ -23,7 +23,7 @@ def split_base64(length: int, width: int = 76) -> list[str]:
     return textwrap.wrap(base64.b64encode((b"Card 4111 of Ann, " * 20)[:length]).decode(), width)
 
 
-@pytest.mark.parametrize("width", [64, 76])
+@pytest.mark.parametrize("width", [60, 64, 76])
 @pytest.mark.parametrize("length", [58, 59, 60, 100, 101, 200])
 def test_split_base64_is_rejected_without_showing_it(width: int, length: int) -> None:
     first, *rest = split_base64(length, width)
@@ -32,6 +32,14 @@ def test_split_base64_is_rejected_without_showing_it(width: int, length: int) ->
     assert not [line for line in (first, *rest) if line.rstrip("=") in str(raised.value)]
     quoted = "\n".join([first, *rest])
     assert parse_arguments(f"file={quoted}") == {"file": quoted}
+
+
+@pytest.mark.parametrize("encode", [base64.urlsafe_b64encode, base64.b32encode])
+@pytest.mark.parametrize("length", [61, 62, 63, 64, 200])
+def test_split_base64url_and_base32_are_rejected(encode, length: int) -> None:
+    text = encode((b"Ann\xfb\xff\xbf" * 40)[:length]).decode()
+    with pytest.raises(UsageFailed, match='Quote it: file="'):
+        parse_arguments(f"file={text[:76]}", text[76:152])
 
 
 @pytest.mark.parametrize("words", [["write", "transit/encrypt/orders"], ["kv", "put", "x/a"], ["kv", "patch", "x/a"]])
@@ -50,7 +58,10 @@ def test_empty_key_that_looks_like_a_last_line_must_come_first(empty_pair: str) 
     assert parse_arguments(empty_pair, f"a={value}") == {empty_pair[:-1]: "", "a": value}
 
 
-@pytest.mark.parametrize(("value", "key"), [("xY" * 32, "context"), ("a1" * 32, "KEY"), ("xY" * 33, "KEY")])
+@pytest.mark.parametrize(
+    ("value", "key"),
+    [("xY" * 32, "context"), ("xY" * 32, "API_KEY"), ("x-" * 30, "db-pass"), ("a1" * 32, "KEY"), ("xY" * 33, "KEY")],
+)
 def test_other_key_with_an_empty_value_may_follow_a_long_value_without_a_warning(value: str, key: str) -> None:
     stderr = io.StringIO()
     streams = Streams(io.BytesIO(), io.StringIO(), stderr)
@@ -99,6 +110,35 @@ def test_argument_cannot_turn_a_value_of_a_secrets_file_into_a_list(document: by
     with pytest.raises(UsageFailed, match='"a" is in a file and in an argument') as raised:
         parse_data(["-", "a=s3cret"], Streams(io.BytesIO(document), io.StringIO(), io.StringIO()), is_secret=True)
     assert "s3cret" not in str(raised.value)
+
+
+@pytest.mark.parametrize("is_secret", [False, True])
+def test_file_may_change_a_key_of_a_file_but_not_of_an_argument(tmp_path: Path, is_secret: bool) -> None:
+    def parse(*arguments: str) -> dict[str, object]:
+        streams = Streams(io.BytesIO(b'{"a": "first"}'), io.StringIO(), io.StringIO())
+        return parse_data([*arguments, f"@{tmp_path}/b.json"], streams, is_secret=is_secret)
+
+    (tmp_path / "b.json").write_text('{"a": "old"}')
+    with pytest.raises(UsageFailed, match='"a" is in an argument and in a file') as raised:
+        parse("a=s3cret")
+    assert "s3cret" not in str(raised.value)
+    assert parse("-", "b=1") == parse("a=old", "b=1") == {"a": "old", "b": "1"}
+
+
+@pytest.mark.parametrize("command", ["kv put", "kv patch", "write", "patch"])
+def test_empty_arguments_are_no_data(strongroom, vault: FakeVault, command: str) -> None:
+    outcome = strongroom(*command.split(), "x/a", "", "")
+    assert (outcome.code, vault.requests) == (1, [])
+    assert outcome.err.startswith("Must supply data")
+
+
+@pytest.mark.parametrize("key", ["wrap-ttl", "wrap_ttl"])
+@pytest.mark.parametrize("command", ["write -f auth/token/create", "read aws/creds/a"])
+def test_wrap_ttl_without_its_dash_is_rejected_except_in_a_secret(strongroom, vault, command: str, key: str) -> None:
+    outcome = strongroom(*command.split(), f"{key}=60s")
+    assert (outcome.code, vault.requests, "Write -wrap-ttl" in outcome.err) == (1, [], True)
+    streams = Streams(io.BytesIO(), io.StringIO(), io.StringIO())
+    assert parse_data([f"{key}=60s"], streams, is_secret=True) == {key: "60s"}
 
 
 @pytest.mark.parametrize(("document", "is_secret"), [(b'{"a": ["1"]}', True), (b'{"a": "1"}', False)])
@@ -219,3 +259,8 @@ def test_final_newline_of_a_source_code_field_causes_no_warning(key: str) -> Non
     stderr = io.StringIO()
     streams = Streams(io.BytesIO(b"call grant_access()\n"), io.StringIO(), stderr)
     assert (parse_data([f"{key}=-"], streams), stderr.getvalue()) == ({key: "call grant_access()\n"}, "")
+
+
+def test_wrap_ttl_is_a_field_of_the_route_that_explains_a_request(strongroom, vault: FakeVault) -> None:
+    vault.add_response("PUT", "sys/policies/explain", status=204)
+    assert strongroom("write", "sys/policies/explain", "wrap_ttl=60s").code == 0

@@ -54,8 +54,11 @@ def test_flags_are_parsed_after_positional_arguments() -> None:
     [
         ("-feild=s3cret", 'not defined: -feild\nDid you mean -field\\? To pass .* put "--" before it'),
         ("--x=s3cret", "not defined: -x\nTo pass"),
-        ("\u2013field=s3cret", "typographic dash. Write -field$"),
-        ("\u2014f", "typographic dash. Write -f$"),
+        ("\u2013field=s3cret", "typographic dash. Write -field,"),
+        ("\u2014f", "typographic dash. Write -f,"),
+        ("\u2013wrap_ttl=s3cret", "typographic dash. Write -wrap_ttl,"),
+        ("\u2011wrap\u2011ttl=s3cret", "typographic dash. Write -wrap-ttl,"),
+        ("\u2013-cas=s3cret", "typographic dash. Write -cas,"),
     ],
 )
 def test_mistyped_flag_after_a_positional_argument_is_rejected(word: str, message: str) -> None:
@@ -65,7 +68,7 @@ def test_mistyped_flag_after_a_positional_argument_is_rejected(word: str, messag
     assert parse("path", "--", word).arguments == ["path", word]
 
 
-@pytest.mark.parametrize("word", ["-", "", "\u2013x=1", "xfield=1"])
+@pytest.mark.parametrize("word", ["-", "", "x\u2013y=\u2013", "xfield=1"])
 def test_word_that_is_no_flag_is_a_positional_argument(word: str) -> None:
     assert parse("path", word).arguments == ["path", word]
 

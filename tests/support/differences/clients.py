@@ -1,5 +1,6 @@
 """Probes of the CLI and the agent. Each server is used with its own product's program."""
 
+import shlex
 import subprocess
 import tempfile
 from pathlib import Path
@@ -12,11 +13,16 @@ from support.suites.template_runs import BAO, run_agent
 
 from strongroom_node.differences import clients
 
-MISTYPED_FLAGS = {"unknown": "-wrap_ttl=60s", "typographic": "\u2013wrap-ttl=60s"}
-BLANK_INPUTS = {"value": "write cubbyhole/cli a=-", "policy": "policy write blank -"}
+MISTYPED_FLAGS = {"unknown": "-wrap_ttl=60s", "typographic": "\u2013wrap-ttl=60s", "no dash": "wrap-ttl=60s"}
+BLANK_INPUTS = {
+    "value": "write cubbyhole/cli a=-",
+    "policy": "policy write blank -",
+    "argument": "write sys/tools/random ''",
+}
 REPEATED_KEYS = {
     "json": ("write cubbyhole/cli -", '{"a": "1", "a": "2"}'),
     "flag": ("token create -metadata=a=1 -metadata=a=2", ""),
+    "argument and file": ("write cubbyhole/cli a=2 -", '{"a": "1"}'),
     "file and argument": ("kv put cubbyhole/cli - a=2", '{"a": "1"}'),
 }
 
@@ -30,7 +36,7 @@ def find_client(server):
 def run_cli(server, home, line, stdin="", **variables):
     variables = {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token, **variables}
     return subprocess.run(
-        [find_client(server), *line.split()],
+        [find_client(server), *shlex.split(line)],
         input=stdin.encode(),
         env=clean_environment(home, variables),
         capture_output=True,

@@ -25,9 +25,17 @@ def build_query(data: dict[str, Any]) -> dict[str, str | list[str]]:
     }
 
 
+def _parse_fields(context: Context, path: str) -> dict[str, Any]:
+    """Parse the K=V data. Raises UsageFailed for `-wrap-ttl` without its dash, which would print the response."""
+    for key, _, _ in (argument.partition("=") for argument in context.arguments[1:]):
+        if key in {"wrap-ttl", "wrap_ttl"} and not path.endswith("/explain"):  # the only route with such a field
+            raise UsageFailed(f"{key} would not wrap the response. Write -wrap-ttl, or send such a field in JSON.")
+    return parse_data(context.arguments[1:], context.streams)
+
+
 def _read_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
-    data = parse_data(context.arguments[1:], context.streams)
+    data = _parse_fields(context, path)
     response = context.call(f"Error reading {path}", "GET", path, query=build_query(data), not_found_ok=True)
     secret = response.envelope()
     if secret is None or (response.status == 404 and secret.data is None and not secret.warnings):
@@ -48,9 +56,9 @@ def _patch_path(context: Context) -> int:
 
 def _send_data(context: Context, method: str) -> int:
     path = clean_path(context.arguments[0])
-    if len(context.arguments) == 1 and not context.flags.get_bool("force"):
+    if not any(context.arguments[1:]) and not context.flags.get_bool("force"):
         raise UsageFailed("Must supply data or use -force")
-    data = parse_data(context.arguments[1:], context.streams)
+    data = _parse_fields(context, path)
     body = data if len(context.arguments) > 1 else None
     if method == "PATCH":
         body = data
@@ -71,7 +79,7 @@ def print_write_response(context: Context, secret: ResponseEnvelope | None, path
 
 def _delete_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
-    data = parse_data(context.arguments[1:], context.streams)
+    data = _parse_fields(context, path)
     response = context.call(f"Error deleting {path}", "DELETE", path, query=build_query(data))
     return print_delete_response(context, response.envelope(), path)
 

@@ -130,7 +130,7 @@ def _print_versioned(context: Context, path: str, secret: ResponseEnvelope) -> i
 
 
 def _put_secret(context: Context) -> int:
-    if len(context.arguments) == 1:
+    if not any(context.arguments[1:]):  # an unset "$DATA" would erase the secret's keys
         raise UsageFailed("Must supply data")
     data = parse_data(context.arguments[1:], context.streams, is_secret=True)
     kv = resolve_kv_path(context)
@@ -183,7 +183,7 @@ def print_versioned_write_response(context: Context, path: str, secret: Response
 
 def _patch_secret(context: Context) -> int:
     removals = context.flags.get_list("remove-data")
-    if len(context.arguments) == 1 and not removals:
+    if not any(context.arguments[1:]) and not removals:
         raise UsageFailed("Must supply data")
     data = parse_data(context.arguments[1:], context.streams, is_secret=True)
     data.update(dict.fromkeys(removals))
