@@ -220,14 +220,6 @@ PKI_NOT_AFTER: Final = Difference(
     takeover=Effect(Action.REPORT, "a not_after beyond its max_ttl is rejected, unless you set not_after_bound=permit"),
     handback=Effect(Action.REPORT, "{product} accepts a not_after beyond its max_ttl"),
 )
-PKI_CSR_CONSTRAINTS: Final = Difference(
-    request="Sign an intermediate whose CSR has name constraints or a path length, without `use_csr_values`",
-    strongroom="Constrained",
-    vault="Unconstrained",
-    openbao="Unconstrained",
-    takeover=NO_EFFECT,
-    handback=NO_EFFECT,
-)
 PKI_VOID_RESTRICTION: Final = Difference(
     request="A `key_usage` or `ext_key_usage` that yields no known usage, or a URL in `excluded_uri_domains`",
     strongroom="Rejected",

@@ -3,9 +3,6 @@
 from datetime import UTC, datetime, timedelta
 
 import trustme
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 from support.differences.probe import describe_status, observe_post, probe
 from support.takeover.logins import log_in
 from support.takeover.servers import retry
@@ -134,22 +131,6 @@ def prepare_pki_not_after(source):
     prepare_pki(source, "pki-late", "shop.test", allow_any_name=True, max_ttl="2h")
     not_after = (datetime.now(UTC) + timedelta(hours=50)).strftime("%Y-%m-%dT%H:%M:%SZ")
     return observe_post("pki-late/issue/a", common_name="shop.test", not_after=not_after)
-
-
-@probe(engines.PKI_CSR_CONSTRAINTS)
-def prepare_pki_csr_constraints(source):
-    prepare_pki(source, "pki-csr", "shop.test", allow_any_name=True)
-    builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string("CN=Shop"))
-    builder = builder.add_extension(x509.NameConstraints([x509.DNSName("shop.test")], None), critical=True)
-    csr = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
-
-    def observe(server):
-        body = {"csr": csr.public_bytes(serialization.Encoding.PEM).decode(), "common_name": "Shop", "ttl": "1h"}
-        pem = server.post("pki-csr/root/sign-intermediate", **body)["data"]["certificate"]
-        oids = {extension.oid for extension in x509.load_pem_x509_certificate(pem.encode()).extensions}
-        return "Constrained" if x509.NameConstraints.oid in oids else "Unconstrained"
-
-    return observe
 
 
 def prepare_stored_write(source, mount, kind, path, **body):

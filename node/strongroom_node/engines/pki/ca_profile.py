@@ -131,14 +131,13 @@ def build_ca_template(
 ) -> tuple[CertificateTemplate, int | None]:
     """Build the contents of a CA certificate, and return its path length too. Raises BadRequest.
 
-    The constraints of `csr` always apply. With `use_csr_values`, its subject and extensions are copied too.
+    The subject, extensions and constraints of `csr` are copied.
     A thousand name constraints take 15 ms, so call this in a thread.
     """
-    verbatim_csr = csr if request.get("use_csr_values", False) else None
-    template = build_leaf_template(role, approved, urls, verbatim_csr)
+    template = build_leaf_template(role, approved, urls, csr)
     path_length = choose_path_length(request, issuer_path_length, csr)
     add_basic_constraints(template.extensions, BasicConstraints(is_ca=True, path_length=path_length))
-    csr_usages = (None if verbatim_csr is None else decode_key_usage(verbatim_csr.extensions)) or frozenset()
+    csr_usages = (None if csr is None else decode_key_usage(csr.extensions)) or frozenset()
     if "CertSign" not in csr_usages:
         add_key_usage(template.extensions, (csr_usages or parse_key_usage(role.key_usage)) | _CA_USAGES)
     _add_name_constraints(template.extensions, request, csr)

@@ -68,15 +68,7 @@ async def test_use_csr_values_copies_the_constraints_of_a_csr_to_the_certificate
     assert extension_of(certificate, x509.BasicConstraints).path_length == 2
     usage = extension_of(certificate, x509.KeyUsage)
     assert (usage.digital_signature, usage.key_cert_sign, usage.crl_sign) == (True, True, False)
-
-
-async def test_constraints_of_a_csr_apply_without_use_csr_values(ca_mount):
-    fields = {**CA, **CONSTRAINT_FIELDS, "max_path_length": 2, "key_usage": "DigitalSignature"}
-    csr = (await ca_mount.body("update", "intermediate/generate/internal", fields))["csr"]
-    certificate = load_issued(await sign(ca_mount, csr))
-    assert extension_of(certificate, x509.NameConstraints) == CONSTRAINTS
-    assert extension_of(certificate, x509.BasicConstraints).path_length == 2
-    assert not extension_of(certificate, x509.KeyUsage).digital_signature
+    assert any("were not copied" in warning for warning in (await sign(ca_mount, csr)).warnings)
 
 
 async def test_name_constraints_of_the_request_and_of_the_csr_both_apply(ca_mount):

@@ -3,6 +3,7 @@
 from typing import Final
 
 import msgspec
+from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
@@ -62,6 +63,7 @@ _OUTLIVES_ISSUER_WARNING: Final = (
     "treated as a root, validation paths with the certificate past the issuing CA's expiration time will fail."
 )
 _TRUNCATED_WARNING: Final = "the signed intermediary CA certificate's notAfter was truncated to the issuer's notAfter"
+_CSR_CONSTRAINTS_WARNING: Final = "The CSR's name constraints were not copied, because use_csr_values is not set."
 _NAME_FIELDS: Final = ("common_name", "alt_names", "ip_sans", "uri_sans")
 """Fields that have no effect with `use_csr_values`."""
 
@@ -76,7 +78,7 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
     approved = await _check_intermediate(engine, request, role, csr, signing_issuer)
     template, path_length = await engine.system.run_blocking(
-        build_ca_template, request, role, approved, signing_issuer.urls, issuer.path_length, csr
+        build_ca_template, request, role, approved, signing_issuer.urls, issuer.path_length, verbatim_csr
     )
     if verbatim_csr is None:
         template = reuse_subject_encoding(template, csr.key, list_issuer_certificates(engine), csr)
@@ -107,6 +109,7 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         _TRUNCATED_WARNING: template.not_after == issuer.not_after,
         NO_AIA_WARNING: signing_issuer.urls.lacks_aia_urls,
         _ZERO_PATH_LENGTH_WARNING: path_length == 0,
+        _CSR_CONSTRAINTS_WARNING: verbatim_csr is None and ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
         f"{', '.join(ignored_fields)} had no effect, because use_csr_values is set": bool(ignored_fields),
     }
     applicable_warnings = [text for text, applies in warnings.items() if applies]

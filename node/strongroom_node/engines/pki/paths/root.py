@@ -3,6 +3,7 @@
 from typing import Any, Final
 
 from cryptography import x509
+from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
@@ -196,6 +197,11 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
         data={"csr": strip_pem_armor(text) if output_format == "der" else csr_text, "key_id": key_id, **data}
     )
     response.warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request, key)]
+    if ExtensionOID.NAME_CONSTRAINTS in template.extensions or request.get("max_path_length", -1) >= 0:
+        response.warn(
+            "The constraints in the CSR are not applied automatically: sign it with use_csr_values=true, "
+            "or set them again in the signing request."
+        )
     if engine.get_mount_urls().lacks_aia_urls:
         response.warn(
             f"{NO_AIA_WARNING} Since this certificate is an intermediate, it might be useful to regenerate this "
