@@ -16,6 +16,7 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
+from support.samples.stored import replace_changed_defaults
 from support.servers import debian
 from support.servers.databases.postgres import running_postgres
 from support.servers.released import PROJECT
@@ -53,6 +54,12 @@ def provide_postgresql(stored: Any) -> None:
     stored.postgresql = run_unpacked_postgresql
 
 
+def expect_changed_defaults(stored: Any) -> None:
+    """Make the checker expect today's name of each default that was changed on purpose."""
+    compare = stored.compare
+    stored.compare = lambda before, after, where: compare(replace_changed_defaults(before), after, where)
+
+
 def select_latest(releases: list[Path]) -> list[Path]:
     """Return the recording of the latest commit, or all recordings if the history lacks one of their commits."""
     command = ["git", "rev-list", "--no-walk", *(release.name for release in releases), "--"]
@@ -72,6 +79,7 @@ def main() -> int:
         raise SystemExit(f"{folder} holds no recorded release")
     stored = load_checker(folder / "stored.py")
     provide_postgresql(stored)
+    expect_changed_defaults(stored)
     print(f"-- {', '.join(release.name for release in releases)}: routes, fields, commands, settings", flush=True)
     recordings = [release / "surface.json" for release in releases]
     surface = [sys.executable, "-B", folder / "surface.py", "check", "--ours", BINARY, "--released", *recordings]

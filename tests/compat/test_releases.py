@@ -18,7 +18,7 @@ from support.harness.clusters.log_archive import AUTO, SCHEDULE, read_state, rec
 from support.harness.polling import wait_until
 from support.harness.raft_node import Body, RaftNode, running_raft_node
 from support.samples.seal_sets import create_static_seals
-from support.samples.stored import has_all
+from support.samples.stored import has_all, replace_changed_defaults
 from support.suites.interfaces import list_local_interfaces, list_routes, parse_interfaces
 
 from strongroom_cluster.formats import LATEST_FORMAT
@@ -73,7 +73,7 @@ async def request_json(node, path, body=None):
 
 async def assert_contents_are_unchanged(node, recording):
     differences = []
-    for read in recording["reads"]:
+    for read in replace_changed_defaults(recording["reads"]):
         data = await request_json(node, read["path"], read["body"])
         if not has_all(data, read["data"]):
             differences.append((read["path"], read["data"], data))

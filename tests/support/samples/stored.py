@@ -258,6 +258,22 @@ def insert_ids(body, ids):
     return json.loads(text)
 
 
+def replace_changed_defaults(recorded):
+    """Return recorded responses with the one value that this version returns differently on purpose.
+
+    Up to 0.9.0, a PKI role read `not_after_bound=permit` by default. Writing that value lets `not_after` exceed
+    `max_ttl`, so a role that is read and written back would lose its limit. No recorded role has chosen the value.
+    """
+    if isinstance(recorded, list):
+        return list(map(replace_changed_defaults, recorded))
+    if not isinstance(recorded, dict):
+        return recorded
+    replaced = {name: replace_changed_defaults(value) for name, value in recorded.items()}
+    if replaced.get("not_after_bound") == "permit":
+        replaced["not_after_bound"] = "max-ttl-limited"
+    return replaced
+
+
 def has_all(actual, expected):
     """Return whether a response still has everything that it had. Later versions may only add fields."""
     if isinstance(expected, dict):

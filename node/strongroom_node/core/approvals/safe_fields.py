@@ -143,7 +143,6 @@ _NAMES_BY_TYPE: Final = {
     "nomad": "address after ca_cert client_cert global limit max_token_name_length max_ttl policies ttl type",
     "pki": """
         acme_account_safety_buffer add_basic_constraints after aia_path allow_any_name allow_backdating
-        allow_not_after_beyond_max_ttl
         allow_bare_domains allow_expired_cert_revocation allow_glob_domains allow_globs_in_identity_templates
         allow_ip_sans allow_localhost allow_role_ext_key_usage allow_subdomains allow_token_displayname
         allow_wildcard_certificates allowed_domains allowed_domains_template allowed_ip_sans_cidr allowed_issuers

@@ -70,6 +70,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_
     The value is not stored in `key_bits`, because nodes that run an older version would enforce it.
     """
     allow_not_after_beyond_max_ttl: bool = False
+    """Whether an operator chose `not_after_bound=permit`. The API has no such field."""
 
     @property
     def is_not_after_limited_by_max_ttl(self) -> bool:

@@ -50,8 +50,7 @@ INDEPENDENT_FIELDS = {
         r"/pki/(issuer/{}/)?(issue|sign|sign-verbatim)(/{})?": """not_before dry_run key_type key_bits
             basic_constraints_valid_for_non_ca""",
         r"/pki/.*(issue|sign|root).*": "pkcs12_password pkcs12_encoder jks_password jks_private_key_alias",
-        r"/pki/roles/{}": """allow_globs_in_identity_templates allow_token_displayname allowed_ip_sans_cidr not_after_bound
-            allow_not_after_beyond_max_ttl""",
+        r"/pki/roles/{}": "allow_globs_in_identity_templates allow_token_displayname allowed_ip_sans_cidr not_after_bound",
         r"/ssh/roles/{}": "issuer_ref",
         r"/sys/config/cors": "allow_credentials",
         r"/sys/ha-status": "leader_changes",

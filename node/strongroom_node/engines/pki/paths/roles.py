@@ -43,6 +43,9 @@ _GENERATE_LEASE_WARNING: Final = (
     "cause instance-wide issues with large numbers of issued certificates"
 )
 
+_DEFAULT_NOT_AFTER_BOUND: Final = "max-ttl-limited"
+"""Stored as `permit` without `allow_not_after_beyond_max_ttl`, which is how earlier releases stored their default."""
+
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Create or replace a role, or with PATCH update only the fields provided."""
@@ -57,6 +60,8 @@ def describe_role(role: Role) -> dict[str, Any]:
     """Return a role's response data, with the `key_bits` that the operator set even if the key type ignores it."""
     data = records.describe_record(role)
     data["key_bits"] = data.pop("unused_key_bits") or role.key_bits
+    if not data.pop("allow_not_after_beyond_max_ttl") and role.not_after_bound == "permit":
+        data["not_after_bound"] = _DEFAULT_NOT_AFTER_BOUND
     return data
 
 
@@ -73,8 +78,10 @@ def _apply_request(before: Role | None, request: Request) -> Role:
         changes["key_bits"] = request.get("key_bits", role.unused_key_bits or role.key_bits)
     if request.has("not_before_bound") and not request.has("allow_backdating"):
         changes["allow_backdating"] = request.fields["not_before_bound"] == "permit"
-    if request.has("not_after_bound") and not request.has("allow_not_after_beyond_max_ttl"):
-        changes["allow_not_after_beyond_max_ttl"] = request.fields["not_after_bound"] == "permit"
+    if request.has("not_after_bound"):
+        bound = request.fields["not_after_bound"]
+        changes["not_after_bound"] = "permit" if bound == _DEFAULT_NOT_AFTER_BOUND else bound
+        changes["allow_not_after_beyond_max_ttl"] = bound == "permit"
     role = validate_role(apply_request_fields(role, request, **changes))
     require_known_usages(role)
     return role
@@ -221,13 +228,9 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     "not_after": Text("Fixed expiry time for all certificates."),
     "not_after_bound": Text(
-        "Limit on a request's `not_after`: permit, ttl-limited, forbid or a timestamp.",
-        default="permit",
+        "Limit on a request's `not_after`: max-ttl-limited, ttl-limited, forbid, a timestamp, or permit for none.",
+        default=_DEFAULT_NOT_AFTER_BOUND,
         ignores_null=True,
-    ),
-    "allow_not_after_beyond_max_ttl": Bool(
-        "Whether a request's `not_after` may exceed the role's `max_ttl`. "
-        "Writing `not_after_bound=permit` enables this."
     ),
     # --- keys and usages
     "key_type": Text(

@@ -46,6 +46,8 @@ _EXTENDED_USAGES: Final = {
     "ocspsigning": ExtendedKeyUsageOID.OCSP_SIGNING,
     "microsoftservergatedcrypto": x509.ObjectIdentifier("1.3.6.1.4.1.311.10.3.3"),
     "netscapeservergatedcrypto": x509.ObjectIdentifier("2.16.840.1.113730.4.1"),
+    "microsoftcommercialcodesigning": x509.ObjectIdentifier("1.3.6.1.4.1.311.2.1.22"),
+    "microsoftkernelcodesigning": x509.ObjectIdentifier("1.3.6.1.4.1.311.61.1.1"),
 }
 _EXTENDED_USAGES_BY_ROLE_FLAG: Final = {
     "server_flag": "serverauth",

@@ -97,9 +97,13 @@ def compute_validity(role: Role, requested: ValidityRequest, limits: ValidityLim
     return ValidityPeriod(not_before, not_after, warnings + backdating_warnings)
 
 
+def _get_clock_skew_seconds(role: Role) -> int:
+    return role.not_before_duration or 30
+
+
 def _choose_not_before(role: Role, requested: ValidityRequest, now: int) -> tuple[int, tuple[str, ...]]:
     """Return the start of the validity period, and warnings. Raises IssuanceRejected."""
-    default = max(now - (role.not_before_duration or 30), _EARLIEST_TIME)
+    default = max(now - _get_clock_skew_seconds(role), _EARLIEST_TIME)
     if role.not_before:
         return parse_timestamp(role.not_before, "not_before"), ()
     if not requested.not_before:
@@ -153,11 +157,12 @@ def _choose_not_after(
             f"{format_timestamp(not_after)} that is beyond the TTL of {format_duration(ttl)}",
             "not_after_bound: the validity cannot exceed the role's ttl",
         )
-    if role.is_not_after_limited_by_max_ttl and not_after > now + role.max_ttl:
+    # A client computes `not_after` from its own clock, which may be ahead.
+    if role.is_not_after_limited_by_max_ttl and not_after > now + role.max_ttl + _get_clock_skew_seconds(role):
         raise IssuanceRejected(
             f"not_after {format_timestamp(not_after)} is beyond the role's max_ttl of {format_duration(role.max_ttl)}: "
             "request an earlier time, or write a longer max_ttl or not_after_bound=permit to the role",
-            "max_ttl: it limits not_after, unless the role has allow_not_after_beyond_max_ttl",
+            "max_ttl: it limits not_after, unless the role has not_after_bound=permit",
         )
     return not_after, () if requested.not_after else warnings
 

@@ -390,14 +390,32 @@ async def test_body_cannot_export_a_key_that_the_path_keeps_internal(kind):
 async def test_not_after_beyond_the_roles_max_ttl_needs_an_explicit_permit(ca_mount, prefix, action):
     await ca_mount.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "max_ttl": "1h"})
     role = await ca_mount.body("read", "roles/r")
-    not_after = ca_mount.engine.now() + 3601
+    assert role["not_after_bound"] == "max-ttl-limited"
+    assert "allow_not_after_beyond_max_ttl" not in role
+    not_after = ca_mount.engine.now() + 3700
     fields = {"common_name": "a.test", "csr": build_csr_pem(), "not_after": format_timestamp(not_after)}
     await ca_mount.request("update", "roles/r", role)  # as the UI does
     await expect_rejection(ca_mount, "not_after_bound=permit", f"{prefix}{action}/r", **fields)
-    await ca_mount.request("patch", "roles/r", {"not_after_bound": "permit"})
+    await ca_mount.request("update", "roles/r", role | {"not_after_bound": "permit"})
+    await ca_mount.request("update", "roles/r", await ca_mount.body("read", "roles/r"))
+    await ca_mount.request("patch", "roles/r", {"ttl": "1m"})
     assert (await ca_mount.body("update", f"{prefix}{action}/r", fields))["expiration"] == not_after
-    await ca_mount.request("patch", "roles/r", {"not_after_bound": format_timestamp(not_after)})
-    await expect_rejection(ca_mount, "not_after_bound=permit", f"{prefix}{action}/r", **fields)
+    for bound in ("max-ttl-limited", format_timestamp(not_after)):
+        await ca_mount.request("patch", "roles/r", {"not_after_bound": bound})
+        await expect_rejection(ca_mount, "not_after_bound=permit", f"{prefix}{action}/r", **fields)
+
+
+@pytest.mark.parametrize(
+    ("usage", "oid"),
+    [
+        ("MicrosoftKernelCodeSigning", "1.3.6.1.4.1.311.61.1.1"),
+        ("MicrosoftCommercialCodeSigning", "1.3.6.1.4.1.311.2.1.22"),
+    ],
+)
+async def test_microsofts_code_signing_usages_are_known(ca_mount, usage, oid):
+    data = await ca_mount.body("update", "sign-verbatim", {"csr": build_csr_pem(), "ext_key_usage": usage, "ttl": "1h"})
+    extensions = x509.load_pem_x509_certificate(data["certificate"].encode()).extensions
+    assert list(extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == [x509.ObjectIdentifier(oid)]
 
 
 async def test_sign_verbatim_rejects_usages_that_are_all_unknown(ca_mount):

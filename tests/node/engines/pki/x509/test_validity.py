@@ -82,8 +82,9 @@ def test_capped_ttl_gives_a_warning():
         ({}, {"issuer_not_after": NOW + 100, "leaf_not_after_behavior": "always_enforce_err"}),
         ({"not_after_bound": format_offset(100)}, {}),
         ({"not_after_bound": "ttl-limited", "ttl": 500, "max_ttl": 100}, {}),
-        ({"ttl": 10, "max_ttl": 100}, {}),
-        ({"not_after_bound": format_offset(500), "max_ttl": 100}, {}),
+        ({"ttl": 10, "max_ttl": 70}, {}),  # with 30 seconds of clock skew
+        ({"max_ttl": 95, "not_before_duration": 5}, {}),
+        ({"not_after_bound": format_offset(500), "max_ttl": 70}, {}),
     ],
 )
 def test_not_after_may_reach_its_bound_but_not_exceed_it_by_a_second(role, limits):
