@@ -142,6 +142,12 @@ class PolicyStore:
         self, name: str, text: str, settings: PolicySettings = DEFAULT_SETTINGS, cas: int | None = None
     ) -> Policy:
         """Create or replace a policy, given in HCL, JSON or base64. See `_check_cas`. Raises BadRequest."""
+        policy = await self.validate(name, text)
+        await self._put_policy(name.lower(), decode_policy_text(text), settings, cas)
+        return policy
+
+    async def validate(self, name: str, text: str) -> Policy:
+        """Parse a policy without storing it. Raises BadRequest if a write would reject its name or text."""
         if not text:
             raise BadRequest("'policy' parameter not supplied or empty")
         name = name.lower()
@@ -169,7 +175,6 @@ class PolicyStore:
             rule.requires_passkey_approval for rule in policy.rules
         ):
             raise BadRequest(self._acl_policies.explain_format_wait("require_passkey", _PASSKEY_FORMAT))
-        await self._put_policy(name, text, settings, cas)
         return policy
 
     async def _put_policy(self, name: str, text: str, settings: PolicySettings, cas: int | None) -> None:

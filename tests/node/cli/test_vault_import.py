@@ -109,19 +109,25 @@ async def test_import_shows_a_progress_bar_on_a_terminal(strongroom):
     assert "\rStep 2 of 2: Comparing secrets: 0%, 0 of 1 items [" in text
 
 
+def list_writes(server):
+    paths = (request.target.removeprefix("/v1/") for request in server.requests if request.method != "GET")
+    return [path for path in paths if not path.startswith("sys/import/check-policy/")]
+
+
 def script_policy(server, *texts):
     server.script("sys/policies/acl", respond_with_data({"keys": ["p"]}))
     server.script("sys/policies/acl/p", *(respond_with_data({"policy": text}) if text else fail(404) for text in texts))
 
 
 @pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
-async def test_policy_with_a_control_group_or_mfa_is_skipped_unless_the_target_enforces_them(
+async def test_policy_with_a_control_group_or_mfa_fails_unless_the_target_enforces_them(
     strongroom, source, target, policy
 ):
     script_policy(source, policy)
     code, text = await strongroom("-yes")
-    assert (code, {request.method for request in target.sent_to("sys/policies/acl/p")}) == (0, {"GET"})
-    assert re.search(r"Cannot be imported:\n +1  (control_group|mfa_methods) is not .*\[sys/policies/acl/p\]", text)
+    assert (code, {request.method for request in target.sent_to("sys/policies/acl/p")}) == (1, {"GET"})
+    assert re.search(r"1  failed: (control_group|mfa_methods) is not .*\[sys/policies/acl/p\]", text)
+    assert not list_writes(target)
 
 
 @pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
@@ -133,7 +139,7 @@ async def test_policy_with_a_control_group_or_mfa_is_imported_and_only_its_mfa_m
     listing = r"Cannot be imported:\n +1  the methods in mfa_methods: .* are denied  \[sys/policies/acl/p\]"
     has_methods = "control_group" not in policy
     assert bool(re.search(listing, (await strongroom())[1])) == has_methods
-    script_policy(target, None, policy)
+    script_policy(target, None, None, policy)
     code, text = await strongroom("-yes")
     writes = [json.loads(sent.body) for sent in target.sent_to("sys/policies/acl/p") if sent.method == "POST"]
     assert (code, writes) == (0, [{"policy": policy}])
@@ -151,11 +157,11 @@ async def test_expiring_policy_is_imported_with_its_expiry_only_if_the_target_en
         "sys/policies/acl/p", respond_with_data(policy | {"expiration": "2100-01-01T02:00:00.123456789+02:00"})
     )
     stored = respond_with_data(policy | {"expiration": "2100-01-01T00:00:00Z"})
-    target.script("sys/policies/acl/p", fail(404), stored if enforced_keys else fail(404))
+    target.script("sys/policies/acl/p", fail(404), fail(404), stored if enforced_keys else fail(404))
     code, text = await strongroom("-yes")
     writes = [json.loads(sent.body) for sent in target.sent_to("sys/policies/acl/p") if sent.method == "POST"]
     expected = [policy | {"expiration": "2100-01-01T00:00:00+00:00"}] if enforced_keys else []
-    assert (code, writes) == (0, expected)
+    assert (code, writes) == (0 if enforced_keys else 1, expected)
     assert ("would not expire on the target" in text) == (not enforced_keys)
 
 
@@ -169,7 +175,7 @@ async def test_import_fails_if_the_target_has_a_stale_copy_of_a_policy_that_now_
 ):
     plain = '# no control_group\npath "control_group" { mfa_methods = [] }'
     script_policy(source, plain)
-    script_policy(target, None, plain)
+    script_policy(target, None, None, plain)
     assert (await strongroom("-yes"))[0] == 0
     script_policy(source, RESTRICTED_POLICIES[0])
     code, text = await strongroom("-yes")
@@ -184,6 +190,78 @@ async def test_policy_with_an_unenforced_control_group_is_reported_if_the_target
     for server in (source, target):
         script_policy(server, RESTRICTED_POLICIES[0])
     assert "the target's copy may allow access without it" in (await strongroom("-yes"))[1]
+
+
+def script_items(server, prefix, **items):
+    server.script(prefix, respond_with_data({"keys": list(items)}))
+    for name, item in items.items():
+        server.script(f"{prefix}/{name}", respond_with_data(item))
+
+
+async def test_no_policy_or_secret_is_written_if_the_target_rejects_one_policy(strongroom, source, target):
+    script_items(source, "sys/policies/acl", broad={"policy": "# grants"}, limits={"policy": "# denies"})
+    target.script("sys/import/check-policy/limits", fail(400, "restricts nothing"))
+    target.script("kv/a", fail(404))
+    for flags in ((), ("-yes",)):
+        code, text = await strongroom(*flags)
+        assert (code, list_writes(target)) == (1, [])
+        assert re.search(r"correct it on the source.*restricts nothing.*\[sys/policies/acl/limits\]", text)
+    assert re.search(r"2  failed: withheld until sys/policies/acl/limits .*\[kv/a, sys/policies/acl/broad\]", text)
+
+
+@pytest.mark.parametrize(
+    ("path", "response"),
+    [
+        ("sys/import/check-policy/p", fail(403)),
+        ("sys/policies/acl/p", lambda request: fail(404 if request.method == "GET" else 400)),
+        ("sys/policies/acl/p", respond_with_data({"policy": "# a conflict"})),
+    ],
+)
+async def test_no_secret_is_written_if_a_policy_is_not_copied(strongroom, source, target, path, response):
+    script_policy(source, "# denies")
+    target.script("kv/a", fail(404))
+    target.script(path, response)
+    assert (await strongroom("-yes"))[0] == 1
+    assert "kv/a" not in list_writes(target)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "fields", "is_restriction"),
+    [
+        ("sys/policies/acl", None, True),
+        ("identity/entity/id", None, True),
+        ("identity/entity/id", {"disabled": True}, True),
+        ("identity/entity/id", {"policies": ["limits"]}, True),
+        ("identity/group/id", {"type": "internal", "policies": ["limits"]}, True),
+        ("identity/group/id", {"type": "internal", "member_entity_ids": ["e"]}, True),
+        ("auth/ldap/groups", {"policies": ["limits"]}, True),
+        ("auth/ldap/users", {"policies": ["limits"]}, True),
+        ("identity/entity/id", {"name": "ann"}, False),
+        ("sys/policies/password", {"policy": "length = 1"}, False),
+    ],
+)
+async def test_secret_is_withheld_only_for_an_item_that_may_restrict_access(
+    strongroom, source, target, prefix, fields, is_restriction
+):
+    for server in (source, target):
+        server.script("sys/auth", respond_with_data({"ldap/": {"type": "ldap", "accessor": "ldap_1"}}))
+    script_items(source, prefix, a={"id": "a", **(fields or {})})
+    if fields is None:
+        source.script(prefix, fail(403))
+    assert (await strongroom("-yes"))[0] == 1
+    assert ("kv/a" not in list_writes(target)) == is_restriction
+
+
+async def test_missing_restriction_withholds_the_deletion_of_a_policy_but_not_of_a_secret(strongroom, source, target):
+    for server in (source, target):
+        script_policy(server, "# denies")
+    assert (await strongroom("-yes"))[0] == 0
+    script_items(source, "sys/policies/acl", renamed={"policy": "# denies"})
+    for path in ("sys/policies/acl/p", "kv", "kv/a"):
+        source.script(path, fail(404))
+    target.script("sys/import/check-policy/renamed", fail(400))
+    await strongroom("-yes")
+    assert {request.target for request in target.requests if request.method == "DELETE"} == {"/v1/kv/a"}
 
 
 async def test_the_targets_warnings_are_shown(strongroom, target, tmp_path):

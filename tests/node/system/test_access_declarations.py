@@ -32,7 +32,8 @@ SUDO = """
     config/auditing/request-headers:read config/cors:read,update,delete config/reload/{subsystem}:update
     config/ui/headers/{header}:read,update,delete config/ui/headers:list drill:read,update,delete
     drill/recovery:read,update drill/recovery/marker:update events/recording:read,update,delete
-    import/auth/{path+}:update import/entity/{id}:update import/fields/{path+}:read import/group/{id}:update
+    import/auth/{path+}:update import/check-policy/{name+}:update
+    import/entity/{id}:update import/fields/{path+}:read import/group/{id}:update
     import/secret/{path+}:update import/transit-key/{path+}:update import:read leases/lookup/{prefix+}:list
     leases/lookup:list leases/owners/{owner}:read leases/owners:list leases/revoke-force/{prefix+}:update
     leases/revoke-owner/{owner}:update leases/revoke-prefix/{prefix+}:update leases:read

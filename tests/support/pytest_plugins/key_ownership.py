@@ -55,7 +55,9 @@ OWNERS = (
         shared=("cubbyhole/", "lease/", "shares/", "token/"),
         reason="only the caller's own wrapping token",
     ),
-    Owner(r"identity/scim/v2/\.search|sys/(activation-flags/.+|policies/test|storage/raft/snapshot-verify)"),
+    Owner(
+        r"identity/scim/v2/\.search|sys/(activation-flags/.+|import/check-policy/.+|policies/test|storage/raft/snapshot-verify)"
+    ),
 )
 
 BOOKKEEPING = (

@@ -334,6 +334,7 @@ class ImportSuite:
         assert target.get("transit/keys/convergent")["auto_rotate_period"] == 0
         assert target.get("database/roles/app")["creation_statements"] == ["SELECT 2", "SELECT 1"]
         assert target.get("pki/roles/web")["max_ttl"] == 72 * 3600
+        assert target.get("pki/roles/web")["not_after_bound"] == "max-ttl-limited"
         assert not target.get("pki/roles/bare")["key_usage"]
         assert target.get("ssh/roles/ops")["allowed_user_key_lengths"] == {"rsa": [4096]}
 
@@ -388,6 +389,37 @@ class ImportSuite:
         assert target.get("transit/keys/k")["latest_version"] == 2
         login = target.post("auth/userpass/login/ann", password="new")["auth"]
         assert (login["entity_id"], login["lease_duration"]) == (entity, 1200)
+
+    def test_nothing_is_granted_until_a_rejected_policy_is_corrected(self, source, target, tmp_path):
+        limits = 'path "kv/data/payroll" { capabilities = ["deny"] }\npath "kv/data/*/db" { capabilities = ["deny"] }'
+        source.post("sys/policies/acl/broad", policy='path "kv/data/*" { capabilities = ["read"] }')
+        source.post("sys/policies/acl/limits", policy=limits)
+        source.post("auth/token/roles/both", allowed_policies="broad,limits")
+        source.mount_kv("kv")
+        source.post("kv/config", max_versions=3)
+        source.post("kv/data/payroll", data={"k": MARKED})
+        source.post("sys/mounts/pki", type="pki")
+        source.post("pki/config/crl", expiry="100h")
+        importer = Importer(source, target, tmp_path)
+
+        problems = list_paths(importer.run("-yes", code=1), "problems")
+
+        assert "correct it on the source" in problems["sys/policies/acl/limits"]
+        for path in ("sys/policies/acl/broad", "auth/token/roles/both", "kv/data/payroll"):
+            assert target.get(path) is None
+        source.post("sys/policies/acl/limits", policy=limits.replace("*", "+"))
+        importer.run("-yes")
+        assert target.get("kv/data/payroll")["data"] == {"k": MARKED}
+
+    def test_entity_that_was_replaced_under_the_same_name_withholds_nothing(self, source, target, tmp_path):
+        source.post("identity/entity", name="ann", policies="limits")
+        importer = Importer(source, target, tmp_path)
+        importer.run("-yes")
+        source.delete("identity/entity/name/ann")
+        entity = source.post("identity/entity", name="ann", policies="limits")["data"]["id"]
+        source.post("secret/data/a", data={"k": MARKED})
+        importer.run("-yes")
+        assert target.get("identity/entity/name/ann")["id"] == entity
 
     def test_source_and_target_match_after_three_importer_kills_and_concurrent_writes(self, source, target, tmp_path):
         count, state = self.secret_count, tmp_path / "import.state"

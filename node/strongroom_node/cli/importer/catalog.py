@@ -15,6 +15,8 @@ class SettingSpec(NamedTuple):
 
     `omitted_defaults` has fields that the source omits when they have these values. `not_configured_error` is part of
     the message of the 400 that a server returns instead of a 404 for a configuration that was never written.
+
+    `adds_policies` means that a login succeeds without the item, and then lacks the item's policies.
     """
 
     path: str
@@ -25,6 +27,7 @@ class SettingSpec(NamedTuple):
     list_path: str = ""
     omitted_defaults: tuple[tuple[str, object], ...] = ()
     not_configured_error: str = ""
+    adds_policies: bool = False
 
 
 def _declare_config(
@@ -35,6 +38,8 @@ def _declare_config(
 
 _ROLE: Final = SettingSpec("role/")
 _ROLES: Final = SettingSpec("roles/")
+_GROUPS: Final = SettingSpec("groups/", adds_policies=True)
+_USERS: Final = SettingSpec("users/", "users", adds_policies=True)
 _KUBERNETES_CONFIG: Final = _declare_config(
     "config", "token_reviewer_jwt", "token_reviewer_jwt_set", must_write_manually=True
 )._replace(
@@ -61,16 +66,12 @@ AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
         _declare_config("config", "credentials", "client_email", must_write_manually=True),
         SettingSpec("role/", list_path="roles/"),
     ),
-    "github": (_declare_config("config"), SettingSpec("map/teams/"), SettingSpec("map/users/", "users")),
+    "github": (_declare_config("config"), _GROUPS._replace(path="map/teams/"), _USERS._replace(path="map/users/")),
     "jwt": (_declare_config("config", "oidc_client_secret", "oidc_client_id", must_write_manually=True), _ROLE),
     "kubernetes": (_KUBERNETES_CONFIG, _ROLE),
-    "ldap": (_declare_config("config", "bindpass", "binddn"), SettingSpec("groups/"), SettingSpec("users/", "users")),
-    "okta": (
-        _declare_config("config", "api_token", must_write_manually=True),
-        SettingSpec("groups/"),
-        SettingSpec("users/", "users"),
-    ),
-    "radius": (_declare_config("config", "secret", must_write_manually=True), SettingSpec("users/", "users")),
+    "ldap": (_declare_config("config", "bindpass", "binddn"), _GROUPS, _USERS),
+    "okta": (_declare_config("config", "api_token", must_write_manually=True), _GROUPS, _USERS),
+    "radius": (_declare_config("config", "secret", must_write_manually=True), _USERS),
     "token": (SettingSpec("roles/", omitted_defaults=(("token_num_uses", 0), ("token_bound_cidrs", ()))),),
     "userpass": (SettingSpec("users/", "users", "the user's password"),),
 }

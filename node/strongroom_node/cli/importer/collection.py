@@ -48,8 +48,8 @@ class Collection:
     """
 
     can_delete = True
-    grants_access = False
-    """Whether an outdated copy on the target may allow more than the source does."""
+    is_checked_first = False
+    """Whether one item can restrict what another grants, so that all must pass `check_write` before any is written."""
     may_list_absent_items = False
     """Whether it is normal that `read` returns None for a name from `list_names`."""
 
@@ -84,6 +84,13 @@ class Collection:
 
     def check_importable(self, _name: str, _source: Body, _target: Body | None) -> None:
         """Raise NotImportable if an item that differs must not be written."""
+
+    async def check_write(self, _name: str, _source: Body) -> None:
+        """Raise ItemFailed if the target would reject the item. Nothing is written."""
+
+    def may_restrict(self, _item: Body | None) -> bool:
+        """Return whether the target may grant more than the source if it lacks an item. None is an unknown item."""
+        return False
 
     def is_default(self, _name: str, _target: Body) -> bool:
         """Return whether the target's item is an unedited built-in, which may be replaced."""

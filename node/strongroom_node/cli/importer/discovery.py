@@ -62,7 +62,7 @@ async def run_round(context: ImportContext, import_round: Round) -> None:
         ]
     )
     await import_round.finish()
-    if import_round.mode is Mode.COPY:
+    if import_round.mode is Mode.COPY and not import_round.missing_restrictions:
         for path in import_round.state.list_names(_NEW_MOUNTS_KEY):
             import_round.state.put(_NEW_MOUNTS_KEY, path, None)
 

@@ -58,6 +58,10 @@ class IdentityRecords(_IdentityCollection):
                 self.report_omission(name, f"the alias on {alias['mount_accessor']}: that auth method is not imported")
         return drop_empty({**source, "aliases": aliases}), target
 
+    def may_restrict(self, item: Body | None) -> bool:
+        """Return whether the record is disabled or has a policy."""
+        return item is None or "disabled" in item or "policies" in item
+
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Create or replace the record under its ID."""
         desired, _ = await self.build_comparable_states(name, source, target)
@@ -88,6 +92,10 @@ class GroupMembers(_IdentityCollection):
         fields = ("member_group_ids",) if group["type"] == "external" else ("member_group_ids", "member_entity_ids")
         members = {field: sorted(map(_strip_namespace, group.get(field) or ())) for field in fields}
         return members if any(members.values()) else None
+
+    def may_restrict(self, _item: Body | None) -> bool:
+        """Return True, because the members get the policies of the group and of its ancestors."""
+        return True
 
     async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
         """Replace the members."""

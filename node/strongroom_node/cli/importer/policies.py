@@ -7,7 +7,7 @@ from typing import Final
 from strongroom_client.response import Body
 from strongroom_node import hcl
 from strongroom_node.cli.importer.collection import Collection, NotImportable, RecordIntent
-from strongroom_node.cli.importer.servers import ReadOnlyServer
+from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 
 _IMMUTABLE_POLICIES: Final = frozenset({"root", "response-wrapping", "control-group"})
 _TEMPLATE_ACCESSOR: Final = re.compile(r"(?<=identity\.entity\.aliases\.)[\w-]+")
@@ -51,7 +51,7 @@ class ACLPolicies(PasswordPolicies):
     An auth method that already existed on the target has a different accessor there, so templates are translated.
     """
 
-    grants_access = True
+    is_checked_first = True
 
     async def list_names(self) -> list[str]:
         """Return the names of the policies that can be written."""
@@ -89,8 +89,22 @@ class ACLPolicies(PasswordPolicies):
         if not self._is_enforced_on_target(keys):
             raise NotImportable(
                 f"{' and '.join(keys)} is not supported: upgrade all nodes of the target, or write a replacement "
-                "policy; until then, the policy's deny rules are missing too"
+                "policy there"
             )
+
+    async def check_write(self, name: str, source: Body) -> None:
+        """Have the target validate the text."""
+        try:
+            await self.context.target.write(f"sys/import/check-policy/{name}", {"policy": source["policy"]})
+        except ItemFailed as error:
+            if error.status == 400:
+                raise ItemFailed(f"correct it on the source, because the target rejects it: {error}") from error
+            if not error.is_unsupported:  # 0.9.0 lacks the path
+                raise
+
+    def may_restrict(self, _item: Body | None) -> bool:
+        """Return True: even without `deny`, a more specific path overrides another policy's wildcard."""
+        return True
 
     def _is_enforced_on_target(self, keys: list[str]) -> bool:
         return set(keys) <= set(self.context.target_capabilities.get("enforced_policy_keys", ()))

@@ -1,6 +1,9 @@
 """One round of an import: visit every item, compare it, and copy it unless the round is a dry run.
 
 An item's baseline holds its fingerprints on the source and the target when it was last copied or found equal.
+
+While an item that may restrict access cannot be copied, later writes are withheld: a role, a secret or a wider policy
+could otherwise give a client more on the target than on the source.
 """
 
 import asyncio
@@ -14,6 +17,7 @@ from strongroom_client.response import Body
 from strongroom_node.cli.importer.collection import Collection, NotImportable
 from strongroom_node.cli.importer.decision import (
     CHANGE_STATUSES,
+    PROBLEM_STATUSES,
     UNKNOWN_FINGERPRINT,
     Baseline,
     ItemFingerprints,
@@ -42,6 +46,10 @@ class Outcome(NamedTuple):
     is_listed_by_source: bool = False
     """Whether the source lists the item, so that it counts towards the total."""
     location: str = ""
+
+
+class _Withheld(ItemFailed):
+    """An item is not written, because a restriction is missing on the target."""
 
 
 class _ItemState(NamedTuple):
@@ -75,8 +83,11 @@ def _check_importable(collection: Collection, name: str, item_state: _ItemState,
         if item_state.source is not None:
             collection.check_importable(name, item_state.source, item_state.target)
     except NotImportable as error:
-        if is_outdated and collection.grants_access:
-            raise ItemFailed(f"the target keeps an outdated copy, which may grant more access; {error}") from error
+        if collection.may_restrict(item_state.source):
+            if is_outdated:
+                raise ItemFailed(f"the target keeps an outdated copy, which may grant more access; {error}") from error
+            if item_state.target is None:
+                raise ItemFailed(str(error)) from error
         raise
 
 
@@ -100,6 +111,8 @@ class Round:
         self.mode = mode
         self.outcomes: dict[str, Outcome] = {}
         self.totals: Counter[str] = Counter()
+        self.missing_restrictions: dict[str, Collection] = {}
+        """The paths of the items that may restrict access and have a problem."""
         self._progress = progress
         self._deletion_candidates: list[tuple[Collection, list[str]]] = []
         self._unlisted_paths: set[str] = set()
@@ -114,13 +127,20 @@ class Round:
             try:
                 listings.append((collection, await collection.list_names()))
             except ItemFailed as error:
-                self.outcomes[collection.build_report_path("")] = Outcome(collection.kind, Status.FAILED, str(error))
+                path = collection.build_report_path("")
+                self.outcomes[path] = Outcome(collection.kind, Status.FAILED, str(error))
+                if collection.may_restrict(None):
+                    self.missing_restrictions[path] = collection
         total = sum(len(names) for _, names in listings)
         visited_count = 0
         for collection, names in listings:
             if names:
                 self.totals[collection.kind] += len(names)
-            await self._visit_items(collection, names, visited_count, total)
+            names_to_copy = names
+            if self.mode is Mode.COPY and collection.is_checked_first:
+                await self._visit_items(collection, names, visited_count, total, is_dry_run=True)
+                names_to_copy = [name for name in names if self._is_pending(collection.build_report_path(name))]
+            await self._visit_items(collection, names_to_copy, visited_count, total)
             visited_count += len(names)
             self._deletion_candidates.append(
                 (collection, sorted(set(self.state.list_names(collection.key)).difference(names)))
@@ -142,13 +162,18 @@ class Round:
             for collection, name in list(self._failed):
                 await self._visit_item(collection, name)
 
-    async def _visit_items(self, collection: Collection, names: list[str], visited_count: int, total: int) -> None:
+    def _is_pending(self, path: str) -> bool:
+        return path in self.outcomes and self.outcomes[path].status in CHANGE_STATUSES
+
+    async def _visit_items(
+        self, collection: Collection, names: list[str], visited_count: int, total: int, *, is_dry_run: bool = False
+    ) -> None:
         remaining_names = enumerate(names, visited_count)
 
         async def run_worker() -> None:
             for number, name in remaining_names:
                 self._progress.show_count(f"{self.mode.value} {collection.kind}", number, "items", total)
-                await self._visit_item(collection, name)
+                await self._visit_item(collection, name, is_dry_run=is_dry_run)
 
         try:
             async with asyncio.TaskGroup() as group:
@@ -157,30 +182,39 @@ class Round:
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
 
-    async def _visit_item(self, collection: Collection, name: str) -> None:
+    async def _visit_item(self, collection: Collection, name: str, *, is_dry_run: bool = False) -> None:
+        source = None
+        is_withheld = False
         try:
             if collection.prefix:
                 _check_name(name)
-            status, reason = await self._reconcile(collection, name)
+            source = await collection.read(collection.context.source, name)
+            status, reason = await self._reconcile(collection, name, source, is_dry_run=is_dry_run)
         except NotImportable as error:
             status = Status.OMITTED
             reason = str(error)
         except ItemFailed as error:
             status = Status.FAILED
             reason = str(error)
+            is_withheld = isinstance(error, _Withheld)
             self._failed.append((collection, name))
         except (LookupError, TypeError, ValueError) as error:  # not reported, because it could quote a secret
             status = Status.FAILED
             reason = f"unexpected response format ({type(error).__name__})"
         path = collection.build_report_path(name)
+        if status in PROBLEM_STATUSES and not is_withheld and collection.may_restrict(source):
+            self.missing_restrictions[path] = collection
+        else:
+            self.missing_restrictions.pop(path, None)
         if status is Status.EQUAL:
             self.outcomes.pop(path, None)
         else:
             is_listed_by_source = path not in self._unlisted_paths
             self.outcomes[path] = Outcome(collection.kind, status, reason, is_listed_by_source, collection.location)
 
-    async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
-        source = await collection.read(collection.context.source, name)
+    async def _reconcile(
+        self, collection: Collection, name: str, source: Body | None, *, is_dry_run: bool
+    ) -> tuple[Status, str]:
         if (
             source is None
             and not collection.may_list_absent_items
@@ -210,9 +244,24 @@ class Round:
             return Status.TARGET_CHANGED, "deleted on the source; the import never deletes items of this kind"
         if status not in CHANGE_STATUSES:
             return status, _describe_status(status, item_state, has_baseline=recorded_baseline is not None)
-        if self.mode is Mode.COPY:
+        if source is not None:
+            await collection.check_write(name, source)
+        if self.mode is Mode.COPY and not is_dry_run:
+            if source is not None or collection.may_restrict(item_state.target):  # other deletions only revoke access
+                self._require_restrictions(collection, name)
             await self._copy(collection, name, item_state, baseline._replace(target=current.target))
         return status, ""
+
+    def _require_restrictions(self, collection: Collection, name: str) -> None:
+        """Raise _Withheld if a restriction is missing, unless this write may be what supplies it.
+
+        That is its own retry, or a change in its collection, such as the deletion of an entity that has its name.
+        """
+        if collection.build_report_path(name) in self.missing_restrictions:
+            return
+        for path, owner in self.missing_restrictions.items():
+            if owner is not collection or collection.is_checked_first:
+                raise _Withheld(f"withheld until {path} is copied, without which the target may grant more access")
 
     async def _copy(self, collection: Collection, name: str, item_state: _ItemState, baseline: Baseline) -> None:
         """Write an item. Its expected state is recorded first, so that a resumed import recognizes its own write."""

@@ -158,6 +158,10 @@ class SettingCollection(Collection):
         if self._spec.must_write_manually and (self._needs_secret(source) or self._needs_secret(target or {})):
             raise NotImportable(f"the source does not return {self._spec.secret}: write this configuration yourself")
 
+    def may_restrict(self, _item: Body | None) -> bool:
+        """Return whether the items add policies to a login."""
+        return self._spec.adds_policies
+
     def is_default(self, _name: str, target: Body) -> bool:
         """Return whether a configuration has never been written."""
         return self._is_singleton and (
@@ -251,6 +255,30 @@ class DatabaseConnections(SettingCollection):
         return {**body, "verify_connection": False}
 
 
+class PKIRoles(SettingCollection):
+    """PKI roles. `not_after_bound=permit` is not copied, because it would let `not_after` exceed `max_ttl`.
+
+    OpenBao and 0.9.0 return that value even if no operator has chosen it. It is compared as equal to the default.
+    """
+
+    async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
+        role = await server.read(self.prefix + name)
+        if role is None:
+            return None
+        if role.get("not_after_bound") == "max-ttl-limited":
+            role["not_after_bound"] = "permit"
+        elif (
+            server is self.context.source and role.get("max_ttl") and role.get("not_after_bound", "permit") == "permit"
+        ):
+            self.report_omission(
+                name, "a not_after beyond max_ttl: to allow it, set not_after_bound=permit on the target"
+            )
+        return role
+
+    def _complete_body(self, body: Body, _source: Body, _target: Body | None) -> Body:
+        return {field: value for field, value in body.items() if (field, value) != ("not_after_bound", "permit")}
+
+
 class SSHRoles(SettingCollection):
     """SSH roles. An issuer gets another ID when its key is imported, so roles refer to it by name on the target."""
 
@@ -274,6 +302,7 @@ SPECIAL_COLLECTIONS: Final[dict[tuple[str, str], type[SettingCollection]]] = {
     ("approle", "role/"): AppRoles,
     ("database", "config/"): DatabaseConnections,
     ("ldap", "config"): LDAPConfig,
+    ("pki", "roles/"): PKIRoles,
     ("ssh", "roles/"): SSHRoles,
     ("token", "roles/"): TokenRoles,
     ("userpass", "users/"): UserpassUsers,

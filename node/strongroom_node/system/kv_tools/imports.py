@@ -17,7 +17,18 @@ from strongroom_node.engines.kv.history import parse_history, replace_history
 from strongroom_node.engines.registry import LEGACY_TYPES
 from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import AnyValue, Bool, Field, Ignored, KeyValue, Map, MountPath, StringList, Text
+from strongroom_node.sdk.fields import (
+    BASE64_LENGTH_MAX,
+    AnyValue,
+    Bool,
+    Field,
+    Ignored,
+    KeyValue,
+    Map,
+    MountPath,
+    StringList,
+    Text,
+)
 from strongroom_node.sdk.internal._list_fields import get_public_type
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path
@@ -86,6 +97,11 @@ async def read_fields(engine: "SystemEngine", request: Request) -> Response | No
         if name not in declaration.captures and not (field.secret or isinstance(field, Ignored))
     }
     return Response(data={"fields": fields})
+
+
+async def check_policy(engine: "SystemEngine", request: Request) -> None:
+    """Raise BadRequest if a write of the ACL policy would be rejected for its text."""
+    await engine.components.policies.validate(request.fields["name"], request.get("policy", ""))
 
 
 async def import_secret(engine: "SystemEngine", request: Request) -> None:
@@ -191,6 +207,19 @@ PATHS: Final = (
         response_fields={"fields": Map("The type of each field, by name.")},
         reaches=Reach.CHECKED_BY_HANDLER,
         help="List the fields that an import can write to a path.",
+    ),
+    Path(
+        "import/check-policy/{name+}",
+        usage_omits_path_params=True,
+        fields={
+            "name": Text("Name of the policy."),
+            "policy": Text("The policy in HCL or JSON.", max_length=BASE64_LENGTH_MAX),
+        },
+        update=check_policy,
+        sudo=True,
+        in_namespaces=True,
+        reaches=Reach.OWN_OBJECTS,
+        help="Validate an ACL policy without storing it.",
     ),
     Path(
         "import/secret/{path+}",

@@ -269,3 +269,10 @@ async def test_import_to_an_unsuitable_target_is_rejected(node, path, fields, me
     await node.request("update", "sys/mounts/plain", type="kv")
     with pytest.raises(BadRequest, match=message):
         await node.request("update", f"sys/import/{path}", **fields)
+
+
+async def test_check_policy_rejects_what_a_write_would_and_stores_nothing(node):
+    await node.request("update", "sys/import/check-policy/p", policy='path "a/+/b" { capabilities = ["deny"] }')
+    assert "p" not in (await node.request("list", "sys/policies/acl")).data["keys"]
+    with pytest.raises(BadRequest, match="restricts nothing"):
+        await node.request("update", "sys/import/check-policy/p", policy='path "a/*/b" { capabilities = ["deny"] }')
