@@ -6,8 +6,9 @@ from typing import Any
 
 from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.parsing._token_limits import require_enforceable_uses
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import RecordCheck
+from strongroom_node.sdk.records import RecordCheck, Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.system import SystemView
@@ -162,12 +163,22 @@ class EngineType:
     Otherwise, a login that writes during the hold after a takeover makes the next catch-up ask for consent."""
     record_checks: tuple[RecordCheck[Any], ...] = ()
     """The validations that stored records may fail, because they were written before the validation existed."""
+    token_records: tuple[str, Records[Any]] | None = None
+    """The API path, as in `RecordCheck`, and the records whose attribute `token` holds a login's token parameters."""
     is_exempt_from_lockout: Callable[[Any, Request], bool] | None = None
     """Returns whether a locked-out login proceeds, because its credential is valid and cannot have been guessed.
 
     A method that sets this must verify a credential before its first await. A lockout that starts later does not
     reject the login, which may already have consumed its credential.
     """
+
+    def build_use_limit_checks(self, mount: Mount) -> tuple[RecordCheck[Any], ...]:
+        """Return the check for a `token_num_uses` that the mount would ignore, if it issues only batch tokens."""
+        if self.token_records is None or mount.config.token_type != "batch":
+            return ()
+        return (
+            RecordCheck(*self.token_records, lambda record: require_enforceable_uses(record.token.num_uses, mount)),
+        )
 
     @property
     def has_external_secrets(self) -> bool:

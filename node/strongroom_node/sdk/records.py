@@ -48,7 +48,6 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields, renamed_members, renamed_parameters
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
-from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
 from strongroom_node.sdk.path import Handler, Hints, Path
 from strongroom_node.sdk.request import Request
@@ -306,18 +305,31 @@ class RecordCheck(Generic[T]):
 
     path: str
     records: Records[T]
-    validate: Callable[[T, Mount], None]
+    validate: Callable[[T], None]
 
-    async def iter_rejections(self, view: StorageView, mount: Mount) -> AsyncIterator[tuple[str, str]]:
-        """Yield the API path and the error of each record in the mount's view that fails the validation."""
+    def wrap_builder(self, build_record: RecordBuilder[T]) -> RecordBuilder[T]:
+        """Return a builder for API writes, which also validates. A takeover uses `build_record` itself."""
+
+        def build_valid_record(before: T | None, request: Request) -> T:
+            record = build_record(before, request)
+            self.validate(record)
+            return record
+
+        return build_valid_record
+
+    async def iter_rejections(
+        self, view: StorageView, *, select: Callable[[str], bool] | None = None
+    ) -> AsyncIterator[tuple[str, str]]:
+        """Yield the API path and the error of each record that fails the validation, among the selected paths."""
         prefix = self.records.prefix
         async for key in iter_time_sliced(view.list_page(prefix) if prefix.endswith("/") else ("",)):
-            if (packed := view.get(prefix + key)) is None:  # `Records.get` would fill the cache
+            path = self.path + self.records.decode_name(key)
+            if (select and not select(path)) or (packed := view.get(prefix + key)) is None:
                 continue
             try:
-                self.validate(self.records.decode(packed), mount)
+                self.validate(self.records.decode(packed))  # `Records.get` would fill the cache
             except BadRequest as error:
-                yield self.path + self.records.decode_name(key), str(error)
+                yield path, str(error)
 
 
 def with_whole_seconds(data: dict[str, Any]) -> dict[str, Any]:

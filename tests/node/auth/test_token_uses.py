@@ -37,8 +37,8 @@ async def list_rejected_paths(node):
     components = node.core.components
     mount = components.mounts.get("auth/m/")
     view = components.scope.view(mount.storage_prefix)
-    checks = components.plugins.find_mount_type(mount).record_checks
-    return [path for check in checks async for path, _ in check.iter_rejections(view, mount)]
+    checks = components.plugins.find_mount_type(mount).build_use_limit_checks(mount)
+    return [path for check in checks async for path, _ in check.iter_rejections(view)]
 
 
 async def force_batch_tokens(node):

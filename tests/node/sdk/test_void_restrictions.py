@@ -145,7 +145,7 @@ async def test_stored_record_with_such_a_restriction_is_listed_and_readable(node
     checks = route.type.record_checks
 
     async def list_rejections():
-        return [rejection for check in checks async for rejection in check.iter_rejections(view, route.mount)]
+        return [rejection for check in checks async for rejection in check.iter_rejections(view)]
 
     assert await list_rejections() == []
     check = next(check for check in checks if relative.startswith(check.path))
@@ -164,10 +164,10 @@ async def test_stored_record_with_such_a_restriction_is_listed_and_readable(node
 
 def test_stored_azure_role_is_listed_for_grants_only_if_its_application_is_not_its_own():
     role = AzureRole(application_object_id="a", azure_groups=(AzureGroup(),))
-    azure_roles.RECORD_CHECK.validate(replace(role, persist_app=True), None)
+    azure_roles.RECORD_CHECK.validate(replace(role, persist_app=True))
     with pytest.raises(BadRequest, match="cannot limit the credentials"):
-        azure_roles.RECORD_CHECK.validate(role, None)
+        azure_roles.RECORD_CHECK.validate(role)
 
 
 def test_stored_connection_of_an_external_plugin_is_not_listed():
-    assert connections.RECORD_CHECK.validate(ConnectionConfig(plugin_name="oracle", details={}), None) is None
+    assert connections.RECORD_CHECK.validate(ConnectionConfig(plugin_name="oracle", details={})) is None

@@ -3,8 +3,6 @@
 from strongroom_node.auth.approle import login, role_fields, roles, secret_ids, tidy
 from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="approle",
@@ -18,6 +16,6 @@ ENGINE = EngineType(
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     periodic=tidy.run_periodic_work,
-    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
+    token_records=("role/", ROLES),
     help="The role ID identifies the role, and the secret ID is its credential. They can be delivered separately.",
 )

@@ -4,8 +4,6 @@ from strongroom_node.auth.aws import config, documents, lists, login, roles, tag
 from strongroom_node.auth.aws.engine import ROLES, AWSAuthEngine
 from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
@@ -26,7 +24,7 @@ ENGINE = EngineType(
     renew_login=login.renew,
     tasks=(root_rotation.TASK,),
     periodic=lists.run_periodic_tidy,
-    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
+    token_records=("role/", ROLES),
     help="The caller signs a GetCallerIdentity request, which this method sends to AWS STS to verify the "
     "caller's identity.",
 )

@@ -4,8 +4,6 @@ from strongroom_node.auth.azure import config, login, roles
 from strongroom_node.auth.azure.engine import ROLES, AzureAuthEngine
 from strongroom_node.sdk.cloud.azure import rotation as azure_rotation
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
@@ -19,6 +17,6 @@ ENGINE = EngineType(
     login_path="login",
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
-    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
+    token_records=("role/", ROLES),
     help="A caller presents an access token of the configured tenant. Roles bind its principal, groups and resource.",
 )

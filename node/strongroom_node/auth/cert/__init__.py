@@ -4,8 +4,6 @@ from strongroom_node.auth.cert import config, login, revocation, roles
 from strongroom_node.auth.cert.engine import CertEngine
 from strongroom_node.auth.cert.records import ROLES
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="cert",
@@ -18,9 +16,7 @@ ENGINE = EngineType(
     renew_login=login.renew,
     periodic=revocation.refresh_crls,
     periodic_during_takeover_hold=revocation.refresh_crls,
-    record_checks=(
-        RecordCheck("certs/", ROLES, validate_token_uses),
-        RecordCheck("certs/", ROLES, roles.validate_ocsp_issuer),
-    ),
+    token_records=("certs/", ROLES),
+    record_checks=(roles.RECORD_CHECK,),
     help="A role trusts CAs or a single certificate, and sets constraints that client certificates must meet.",
 )

@@ -5,16 +5,13 @@ from typing import Final
 import msgspec
 from cryptography import x509
 
-from strongroom_node.auth.cert.engine import CertEngine
 from strongroom_node.auth.cert.records import ROLES, Role
 from strongroom_node.auth.cert.trust import allows_client_auth, complete_pinned_chain
 from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
-from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.records import RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 CERTIFICATES_MAX: Final = 64
@@ -45,17 +42,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-async def _write_role(engine: CertEngine, request: Request) -> Response | None:
-    def build_valid_role(before: Role | None, request: Request) -> Role:
-        role = update_role(before, request)
-        validate_ocsp_issuer(role, engine.mount)
-        return role
-
-    await ROLES.update_from_request(engine, request, build_valid_role)
-    return None
-
-
-def validate_ocsp_issuer(role: Role, _mount: Mount) -> None:
+def _validate_ocsp_issuer(role: Role) -> None:
     """Raise BadRequest if the role's OCSP check could never run. Vault stores such roles, so a takeover does too."""
     if not role.ocsp_enabled:
         return
@@ -102,6 +89,8 @@ def _parse_certificates(pem: str, error_message: str) -> tuple[x509.Certificate,
     return certificates
 
 
+RECORD_CHECK: Final = RecordCheck("certs/", ROLES, _validate_ocsp_issuer)
+
 PATHS = ROLES.paths(
     "certs/{name}",
     fields={
@@ -111,8 +100,7 @@ PATHS = ROLES.paths(
         **{name: DEPRECATED_TOKEN_FIELDS[name] for name in ("bound_cidrs", "max_ttl", "period", "policies", "ttl")},
     },
     describe=Role.describe,
-    build_record=update_role,
-    write=_write_role,
+    build_record=RECORD_CHECK.wrap_builder(update_role),
     help="Manage roles, which define the certificates that may log in.",
     list_help="List roles.",
     title="Trusted certificate",

@@ -5,8 +5,6 @@ from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import ROLES
 from strongroom_node.sdk.cloud.gcp import mount as gcp_mount
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
@@ -20,10 +18,8 @@ ENGINE = EngineType(
     login_path="login",
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
-    record_checks=(
-        RecordCheck("role/", ROLES, validate_token_uses),
-        RecordCheck("role/", ROLES, roles.validate_restrictions),
-    ),
+    token_records=("role/", ROLES),
+    record_checks=(roles.RECORD_CHECK,),
     help="The caller presents a JWT that its service account signed (roles of type iam), or the identity token of "
     "its instance (type gce). The method then looks up the account or instance in GCP.",
 )

@@ -21,9 +21,8 @@ from strongroom_node.auth.gcp.records import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Name, StringList, Text
-from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import RecordBuilder, apply_request_fields
+from strongroom_node.sdk.records import RecordBuilder, RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
@@ -142,7 +141,7 @@ def validate_role(role: Role) -> Role:
     return role
 
 
-def validate_restrictions(role: Role, _mount: Mount) -> None:
+def _validate_restrictions(role: Role) -> None:
     """Raise BadRequest if the role admits more than it appears to. Vault stores such roles, so a takeover does too."""
     if not role.bound_projects and role.bound_service_accounts in {(), (ANY_ACCOUNT,)}:
         raise BadRequest(
@@ -158,13 +157,12 @@ def validate_restrictions(role: Role, _mount: Mount) -> None:
             )
 
 
-async def _write_role(build_record: RecordBuilder[Role], engine: GCPAuthEngine, request: Request) -> Response | None:
-    def build_valid_role(before: Role | None, request: Request) -> Role:
-        role = validate_role(build_record(before, request))
-        validate_restrictions(role, engine.mount)
-        return role
+RECORD_CHECK: Final = RecordCheck("role/", ROLES, _validate_restrictions)
 
-    await ROLES.update_from_request(engine, request, build_valid_role)
+
+async def _write_role(build_record: RecordBuilder[Role], engine: GCPAuthEngine, request: Request) -> Response | None:
+    build_role = RECORD_CHECK.wrap_builder(lambda before, request: validate_role(build_record(before, request)))
+    await ROLES.update_from_request(engine, request, build_role)
     return None
 
 

@@ -3,8 +3,6 @@
 from strongroom_node.auth.github import config, login, maps
 from strongroom_node.auth.github.engine import CONFIG, GitHubEngine
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="github",
@@ -15,6 +13,6 @@ ENGINE = EngineType(
     login_path="login",
     is_case_insensitive=True,
     renew_login=login.renew,
-    record_checks=(RecordCheck("config", CONFIG, validate_token_uses),),
+    token_records=("config", CONFIG),
     help="Policies are mapped from the member's teams and username.",
 )

@@ -2,10 +2,8 @@
 
 from strongroom_node.auth.jwt import config, login, oidc, pages, roles
 from strongroom_node.auth.jwt.engine import JWTEngine
-from strongroom_node.auth.jwt.record import CONFIG, ROLES
+from strongroom_node.auth.jwt.record import ROLES
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="jwt",
@@ -21,9 +19,7 @@ ENGINE = EngineType(
     renew_login=login.renew,
     periodic=oidc.run_periodic_cleanup,
     periodic_during_takeover_hold=oidc.run_periodic_cleanup,
-    record_checks=(
-        RecordCheck("role/", ROLES, validate_token_uses),
-        RecordCheck("config", CONFIG, config.validate_provider_keys),
-    ),
+    token_records=("role/", ROLES),
+    record_checks=(config.RECORD_CHECK,),
     help="A role defines which JWTs are accepted, which claim identifies the user, and which policies are granted.",
 )

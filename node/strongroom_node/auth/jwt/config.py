@@ -27,11 +27,10 @@ from strongroom_node.sdk.fields import (
 from strongroom_node.sdk.internal._list_fields import split_json_objects
 from strongroom_node.sdk.jwt._failures import ProviderThrottled, ProviderUnreachable
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
-from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names._equivalents import declare_alias
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.records import RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import INTERNAL_ADDRESS_MESSAGE, WebRequestFailed
@@ -114,7 +113,7 @@ async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]
             await engine.system.run_blocking(sign_assertion, settings, engine.system.now())
     except (msgspec.ValidationError, ValueError) as error:
         raise BadRequest(f"invalid provider_config: {error}") from None
-    validate_provider_keys(config, engine.mount)
+    _validate_provider_keys(config)
     if settings is None:
         return []
     unused = config.provider_config.keys() - {"provider", *settings.__struct_fields__}
@@ -123,7 +122,7 @@ async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]
     return [f"these keys of provider_config have no effect: {', '.join(sorted(unused))}"] if unused else []
 
 
-def validate_provider_keys(config: Config, _mount: Mount) -> None:
+def _validate_provider_keys(config: Config) -> None:
     """Raise BadRequest if `provider_config` lacks its provider, or has a misspelled key."""
     keys = [key for key, value in config.provider_config.items() if value]
     if keys and not config.provider:
@@ -257,6 +256,8 @@ _CONFIG_PATHS = CONFIG.paths(
     help="Configure the source of signing keys and the OIDC client.",
     form_sections={"OIDC": "oidc_* provider_config namespace_in_state", "Signing keys": "jwks_* jwt_*"},
 )
+
+RECORD_CHECK: Final = RecordCheck("config", CONFIG, _validate_provider_keys)
 
 PATHS = (
     *_CONFIG_PATHS,

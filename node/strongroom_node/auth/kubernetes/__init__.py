@@ -3,8 +3,6 @@
 from strongroom_node.auth.kubernetes import config, login, roles
 from strongroom_node.auth.kubernetes.engine import ROLES, KubernetesEngine
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="kubernetes",
@@ -16,6 +14,6 @@ ENGINE = EngineType(
     has_stateless_login=True,
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
-    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
+    token_records=("role/", ROLES),
     help="The Kubernetes TokenReview API validates the token. Roles map service accounts to policies.",
 )

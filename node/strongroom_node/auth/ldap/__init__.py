@@ -3,8 +3,6 @@
 from strongroom_node.auth.ldap import config, login, mappings, rotation
 from strongroom_node.auth.ldap.engine import CONFIG, LDAPEngine
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="ldap",
@@ -15,6 +13,7 @@ ENGINE = EngineType(
     login_path="login/{username}",
     get_login_alias=login.resolve_login_alias,
     renew_login=login.renew,
-    record_checks=(RecordCheck("config", CONFIG, validate_token_uses), config.RECORD_CHECK),
+    token_records=("config", CONFIG),
+    record_checks=(config.RECORD_CHECK,),
     help="The directory verifies passwords and provides groups. Policies are mapped to groups and users in this mount.",
 )

@@ -66,22 +66,14 @@ def _list_all_recipients(config: Config) -> list[Recipient]:
     ]
 
 
-def _build_checked_config(before: Config | None, request: Request) -> Config:
-    config = update_config(before, request)
-    require_tls_for_certificates(config.settings)
-    return config
-
-
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the directory."""
-    config = await CONFIG.update_from_request(engine, request, _build_checked_config)
+    config = await CONFIG.update_from_request(engine, request, RECORD_CHECK.wrap_builder(update_config))
     warnings = (check_group_filter(config.settings), check_password_policy(engine.system, config.password_policy))
     return build_warning_response("; ".join(filter(None, warnings))) if any(warnings) else None
 
 
-RECORD_CHECK: Final = RecordCheck(
-    "config", CONFIG, lambda config, _mount: require_tls_for_certificates(config.settings)
-)
+RECORD_CHECK: Final = RecordCheck("config", CONFIG, lambda config: require_tls_for_certificates(config.settings))
 
 PATHS = CONFIG.paths(
     "config",

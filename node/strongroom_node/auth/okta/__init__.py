@@ -3,8 +3,6 @@
 from strongroom_node.auth.okta import config, login, mappings
 from strongroom_node.auth.okta.engine import CONFIG, OktaEngine
 from strongroom_node.sdk.api import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="okta",
@@ -14,7 +12,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login/{username}",
     renew_login=login.renew,
-    record_checks=(RecordCheck("config", CONFIG, validate_token_uses),),
+    token_records=("config", CONFIG),
     help="Okta verifies the password and a push or TOTP factor. Policies are assigned in this mount, to users and to "
     "groups. With an API token, a user's groups also come from Okta.",
 )

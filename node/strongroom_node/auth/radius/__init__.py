@@ -3,8 +3,6 @@
 from strongroom_node.auth.radius import config, login, users
 from strongroom_node.auth.radius.engine import CONFIG, RADIUSEngine
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="radius",
@@ -14,6 +12,6 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login/{username}",
     renew_login=login.renew,
-    record_checks=(RecordCheck("config", CONFIG, validate_token_uses),),
+    token_records=("config", CONFIG),
     help="The server verifies passwords. Policies are assigned in this mount, per user or to all unregistered users.",
 )

@@ -3,8 +3,6 @@
 from strongroom_node.auth.userpass import login, users
 from strongroom_node.auth.userpass.engine import USERS, UserpassEngine
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
-from strongroom_node.sdk.records import RecordCheck
 
 ENGINE = EngineType(
     name="userpass",
@@ -16,6 +14,6 @@ ENGINE = EngineType(
     get_login_alias=login.resolve_login_alias,
     has_disposable_login_writes=True,  # a login only rehashes the password
     renew_login=login.renew,
-    record_checks=(RecordCheck("users/", USERS, validate_token_uses),),
+    token_records=("users/", USERS),
     help="This method stores users and their password hashes. Usernames are not case-sensitive.",
 )

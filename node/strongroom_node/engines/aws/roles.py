@@ -67,12 +67,6 @@ def build_role(existing_role: Role | None, request: Request) -> Role:
     return role
 
 
-def _build_checked_role(existing_role: Role | None, request: Request) -> Role:
-    role = build_role(existing_role, request)
-    _require_mfa_to_apply(role)
-    return role
-
-
 def _require_mfa_to_apply(role: Role) -> None:
     if role.mfa_serial_number and role.credential_type != SESSION_TOKEN:
         raise BadRequest(
@@ -123,7 +117,7 @@ def describe_missing_setting(role: Role) -> str:
     return ""
 
 
-RECORD_CHECK: Final = RecordCheck("roles/", ROLES, lambda role, _mount: _require_mfa_to_apply(role))
+RECORD_CHECK: Final = RecordCheck("roles/", ROLES, _require_mfa_to_apply)
 
 PATHS = ROLES.paths(
     "roles/{name}",
@@ -149,7 +143,7 @@ PATHS = ROLES.paths(
         "policy": Unsupported("deprecated since Vault 0.11; use policy_document", deprecated=True),
         "arn": Unsupported("deprecated since Vault 0.11; use role_arns or policy_arns", deprecated=True),
     },
-    build_record=_build_checked_role,
+    build_record=RECORD_CHECK.wrap_builder(build_role),
     describe=msgspec.structs.asdict,
     help="Manage roles.",
     list_help="List roles.",

@@ -155,7 +155,7 @@ async def _try_cleanup(engine: AzureSecretsEngine, name: str, subject: str) -> R
     return None
 
 
-RECORD_CHECK: Final = RecordCheck("roles/", ROLES, lambda role, _mount: _require_grants_to_apply(role))
+RECORD_CHECK: Final = RecordCheck("roles/", ROLES, _require_grants_to_apply)
 
 PATHS = ROLES.paths(
     "roles/{name}",

@@ -101,9 +101,7 @@ async def _bootstrap(engine: ConsulEngine, config: Config) -> str:
     raise BadRequest(f"token not provided and failed to bootstrap ACLs: {reason}")
 
 
-RECORD_CHECK: Final = RecordCheck(
-    "config/access", ACCESS_CONFIG, lambda config, _mount: _require_tls_for_certificates(config)
-)
+RECORD_CHECK: Final = RecordCheck("config/access", ACCESS_CONFIG, _require_tls_for_certificates)
 
 PATHS = ACCESS_CONFIG.paths(
     "config/access",

@@ -426,7 +426,7 @@ async def _reset_plugin_connections(engine: DatabaseEngine, request: Request) ->
     return Response(data={"connections": names, "count": len(names)})
 
 
-RECORD_CHECK: Final = RecordCheck("config/", CONFIGS, lambda config, _mount: require_tls_settings_to_apply(config))
+RECORD_CHECK: Final = RecordCheck("config/", CONFIGS, require_tls_settings_to_apply)
 
 PATHS = (
     *CONFIGS.paths(

@@ -173,7 +173,7 @@ def _validate_and_list_warnings(name: str, role: Role, config: Config | None) ->
     return [missing_connection_warning]
 
 
-RECORD_CHECK: Final = RecordCheck("roles/", ROLES, lambda role, _mount: _reject_misspelled_username(role))
+RECORD_CHECK: Final = RecordCheck("roles/", ROLES, _reject_misspelled_username)
 
 PATHS = ROLES.paths(
     "roles/{name}",

@@ -57,12 +57,6 @@ def _build_recipient(config: Config) -> Recipient:
     return Recipient.from_url(url, config.kubernetes_ca_cert or default_ca)
 
 
-def _build_checked_config(before: Config | None, request: Request) -> Config:
-    config = update_config(before, request)
-    _require_tls_for_ca(config)
-    return config
-
-
 def _require_tls_for_ca(config: Config) -> None:
     if not is_https(build_base_url(config.kubernetes_host or SERVICE_HOST)):
         reject_certificates_without_tls("use https in kubernetes_host", kubernetes_ca_cert=config.kubernetes_ca_cert)
@@ -70,7 +64,7 @@ def _require_tls_for_ca(config: Config) -> None:
 
 async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the API."""
-    await CONFIG.update_from_request(engine, request, _build_checked_config)
+    await CONFIG.update_from_request(engine, request, RECORD_CHECK.wrap_builder(update_config))
     await engine.system.retry_revocations()
     return None
 
@@ -80,7 +74,7 @@ async def _check_environment(engine: KubernetesSecretsEngine, _request: Request)
     return Response(status=204)
 
 
-RECORD_CHECK: Final = RecordCheck("config", CONFIG, lambda config, _mount: _require_tls_for_ca(config))
+RECORD_CHECK: Final = RecordCheck("config", CONFIG, _require_tls_for_ca)
 
 PATHS = (
     *CONFIG.paths(

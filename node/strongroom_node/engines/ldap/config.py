@@ -245,9 +245,7 @@ async def _delete(engine: LDAPSecretsEngine, _request: Request) -> Response | No
     return None
 
 
-RECORD_CHECK: Final = RecordCheck(
-    "config", CONFIG, lambda config, _mount: require_tls_for_certificates(config.settings)
-)
+RECORD_CHECK: Final = RecordCheck("config", CONFIG, lambda config: require_tls_for_certificates(config.settings))
 
 PATHS = CONFIG.paths(
     "config",

@@ -135,9 +135,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
     return {name: getattr(config, name) for name in ("address", "max_token_name_length", "ca_cert", "client_cert")}
 
 
-RECORD_CHECK: Final = RecordCheck(
-    "config/access", ACCESS_CONFIG, lambda config, _mount: _require_tls_for_certificates(config)
-)
+RECORD_CHECK: Final = RecordCheck("config/access", ACCESS_CONFIG, _require_tls_for_certificates)
 
 PATHS = (
     *ACCESS_CONFIG.paths(

@@ -47,8 +47,9 @@ async def _iter_rejections(scope: Scope, table: MountTable, offload: Offload) ->
             continue
         await import_in_thread(module)
         load_type = auth_registry.load_auth_method if mount.is_auth else engine_registry.load_engine_type
-        for check in load_type(mount.type).record_checks:
-            async for record_path, error in check.iter_rejections(scope.view(mount.storage_prefix), mount):
+        engine_type = load_type(mount.type)
+        for check in (*engine_type.build_use_limit_checks(mount), *engine_type.record_checks):
+            async for record_path, error in check.iter_rejections(scope.view(mount.storage_prefix)):
                 yield mount.path, record_path, error
 
 

@@ -3,8 +3,6 @@
 A batch token keeps the other restrictions: it has the bound CIDRs, and its TTL is within the period and both maximums.
 """
 
-from typing import Any
-
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
 
@@ -16,8 +14,3 @@ def require_enforceable_uses(num_uses: int, mount: Mount) -> None:
             "token_num_uses cannot apply, because the mount issues only batch tokens, whose uses are not counted: "
             "set token_num_uses=0, or tune the mount to token_type=default-batch"
         )
-
-
-def validate_token_uses(record: Any, mount: Mount) -> None:
-    """Check a role, user or configuration whose `token` holds its token parameters, for a `RecordCheck`."""
-    require_enforceable_uses(record.token.num_uses, mount)

@@ -5,7 +5,6 @@ from typing import Final
 from strongroom_node.core.components import Components
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 
 _REPORTED_PATHS_MAX: Final = 5
 """Keeps the error short for a mount with many users."""
@@ -16,9 +15,8 @@ async def require_enforceable_use_limits(components: Components, tuned: Mount) -
     view = components.scope.view(tuned.storage_prefix)
     paths = [
         tuned.path + path
-        for check in components.plugins.find_mount_type(tuned).record_checks
-        if check.validate is validate_token_uses
-        async for path, _ in check.iter_rejections(view, tuned)
+        for check in components.plugins.find_mount_type(tuned).build_use_limit_checks(tuned)
+        async for path, _ in check.iter_rejections(view)
     ]
     if paths:
         omitted = f" and {len(paths) - _REPORTED_PATHS_MAX} more" if len(paths) > _REPORTED_PATHS_MAX else ""

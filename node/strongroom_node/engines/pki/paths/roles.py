@@ -50,7 +50,7 @@ _DEFAULT_NOT_AFTER_BOUND: Final = "max-ttl-limited"
 async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Create or replace a role, or with PATCH update only the fields provided."""
     engine.check_all_nodes_support_key_type(request.get("key_type"))
-    role = await ROLES.update_from_request(engine, request, _apply_request)
+    role = await ROLES.update_from_request(engine, request, RECORD_CHECK.wrap_builder(_apply_request))
     response = Response(data=describe_role(role))
     _add_role_warnings(engine, role, response)
     return response
@@ -82,9 +82,7 @@ def _apply_request(before: Role | None, request: Request) -> Role:
         bound = request.fields["not_after_bound"]
         changes["not_after_bound"] = "permit" if bound == _DEFAULT_NOT_AFTER_BOUND else bound
         changes["allow_not_after_beyond_max_ttl"] = bound == "permit"
-    role = validate_role(apply_request_fields(role, request, **changes))
-    require_known_usages(role)
-    return role
+    return validate_role(apply_request_fields(role, request, **changes))
 
 
 def _may_imply_backdating(data: Mapping[str, Any]) -> bool:
@@ -266,7 +264,7 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
 }
 
-RECORD_CHECK: Final = RecordCheck("roles/", ROLES, lambda role, _mount: require_known_usages(role))
+RECORD_CHECK: Final = RecordCheck("roles/", ROLES, require_known_usages)
 
 _LIST_PATH, _ITEM_PATH = ROLES.paths(
     "roles/{name}",

@@ -150,6 +150,7 @@ async def test_record_that_a_write_would_reject_is_converted_and_listed(tmp_path
         for number, (_, _, path, _) in enumerate(records):
             mount = components.mounts.get(f"auth/{number}/")
             view = components.scope.view(mount.storage_prefix)
-            checks = components.plugins.find_mount_type(mount).record_checks
-            assert [rejected for check in checks async for rejected, _ in check.iter_rejections(view, mount)] == [path]
+            engine_type = components.plugins.find_mount_type(mount)
+            checks = (*engine_type.build_use_limit_checks(mount), *engine_type.record_checks)
+            assert [rejected for check in checks async for rejected, _ in check.iter_rejections(view)] == [path]
             assert (await node.request("read", mount.path + path)).data
