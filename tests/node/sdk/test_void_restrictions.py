@@ -94,6 +94,7 @@ ACCEPTED_CASES = [
     ("database/roles/a", {"db_name": "a", "revocation_statements": "SELECT '{{a}}', '{{username}}'"}),
     ("consul/config/access", {"address": "unix:///nonexistent", "token": "t", "ca_cert": PEM}),
     ("auth/ldap/config", LDAP | {"certificate": PEM, "url": "ldaps://127.0.0.1:1,ldap://127.0.0.1:2"}),
+    ("auth/ldap/config", LDAP | {"certificate": PEM, "rotation_url": "ldaps://127.0.0.1:2"}),
     ("ldap/config", LDAP | {"ttl": 0, "max_ttl": "0s"}),
     ("kubernetes/config", {"kubernetes_ca_cert": PEM}),
     ("aws/roles/a", {"credential_type": "session_token", "mfa_serial_number": "arn"}),

@@ -60,10 +60,7 @@ def update_config(before: Config | None, request: Request) -> Config:
 
 
 def _list_all_recipients(config: Config) -> list[Recipient]:
-    urls = filter(None, (config.settings.url, config.rotation_url))
-    return [
-        recipient for url in urls for recipient in list_recipients(msgspec.structs.replace(config.settings, url=url))
-    ]
+    return list_recipients(config.settings, config.rotation_url)
 
 
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
@@ -73,7 +70,9 @@ async def write(engine: LDAPEngine, request: Request) -> Response | None:
     return build_warning_response("; ".join(filter(None, warnings))) if any(warnings) else None
 
 
-RECORD_CHECK: Final = RecordCheck("config", CONFIG, lambda config: require_tls_for_certificates(config.settings))
+RECORD_CHECK: Final = RecordCheck(
+    "config", CONFIG, lambda config: require_tls_for_certificates(config.settings, config.rotation_url)
+)
 
 PATHS = CONFIG.paths(
     "config",
