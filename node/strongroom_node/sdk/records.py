@@ -35,7 +35,7 @@ This declares two paths: `roles` lists names with pagination, and `roles/<name>`
 """
 
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Container, Mapping
 from dataclasses import dataclass
 from functools import partial
 from operator import attrgetter
@@ -318,13 +318,13 @@ class RecordCheck(Generic[T]):
         return build_valid_record
 
     async def iter_rejections(
-        self, view: StorageView, *, select: Callable[[str], bool] | None = None
+        self, view: StorageView, paths: Container[str] | None = None
     ) -> AsyncIterator[tuple[str, str]]:
-        """Yield the API path and the error of each record that fails the validation, among the selected paths."""
+        """Yield the API path and the error of each record that fails the validation, among `paths` if given."""
         prefix = self.records.prefix
         async for key in iter_time_sliced(view.list_page(prefix) if prefix.endswith("/") else ("",)):
             path = self.path + self.records.decode_name(key)
-            if (select and not select(path)) or (packed := view.get(prefix + key)) is None:
+            if (paths is not None and path not in paths) or (packed := view.get(prefix + key)) is None:
                 continue
             try:
                 self.validate(self.records.decode(packed))  # `Records.get` would fill the cache

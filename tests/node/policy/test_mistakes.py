@@ -12,6 +12,7 @@ from support.harness.raft_node import Body, running_raft_node
 from strongroom_node.policy.mistakes.kv_paths import KV_V2_PREFIXES
 from strongroom_node.policy.mistakes.rules import list_policy_mistakes
 from strongroom_node.policy.parse import parse_policy
+from strongroom_node.runtime.problems import rejected_records
 from strongroom_node.sdk.errors import BadRequest
 
 SNAPSHOT = "sys/storage/raft/snapshot"
@@ -120,6 +121,40 @@ async def test_stored_mistake_keeps_working_and_is_a_note_until_it_is_corrected(
     assert "record_rejected" not in str([list(collect()) for collect in node.core.host.metrics.collectors])
     await node.policy("shop", LITERAL_STAR.replace("/*/", "/+/"))
     await node.request("delete", "sys/policies/password/digits")
+    assert not await read_problems(node.core, "record_rejected")
+
+
+async def test_only_noted_policies_are_parsed_again_after_a_write(node, monkeypatch):
+    await store_mistakes(node.core.components)
+    await node.policy("correct", f'path "sys/*" {{ {DENY} }}')
+    notes = await read_problems(node.core, "record_rejected")
+    names = set()
+    monkeypatch.setattr(
+        rejected_records, "parse_policy", lambda name, text: names.add(name) or parse_policy(name, text)
+    )
+    await node.request("update", "secret/data/a", data={"a": "1"})
+    assert await read_problems(node.core, "record_rejected") == notes
+    assert names == {"shop"}
+
+
+async def test_note_beyond_the_limit_appears_once_the_others_are_corrected(node, monkeypatch):
+    monkeypatch.setattr(rejected_records, "PROBLEMS_PER_CODE_MAX", 0)
+    await store_mistakes(node.core.components)
+    for path in ("sys/policies/acl/shop", "sys/policies/password/digits"):
+        assert [note["subject"] for note in await read_problems(node.core, "record_rejected")] == [path]
+        await node.request("delete", path)
+
+
+async def test_noted_role_stays_listed_after_other_writes(node):
+    await node.request("update", "sys/auth/approle", type="approle")
+    await node.request("update", "auth/approle/role/once", token_num_uses=1)
+    mounts = node.core.components.mounts
+    mount = mounts.get("auth/approle/")
+    await mounts.replace(mount, replace(mount, config=replace(mount.config, token_type="batch")))
+    (note,) = await read_problems(node.core, "record_rejected")
+    await node.request("update", "auth/approle/role/other")
+    assert await read_problems(node.core, "record_rejected") == [note]
+    await node.request("update", "auth/approle/role/once", token_num_uses=0)
     assert not await read_problems(node.core, "record_rejected")
 
 

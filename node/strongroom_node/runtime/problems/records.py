@@ -26,7 +26,7 @@ from strongroom_node.problems.problem import Problem, format_period
 from strongroom_node.problems.trends import HOUR_SECONDS, compute_warning_seconds
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.problems import public_certificates
-from strongroom_node.runtime.problems.rejected_records import list_rejected_records
+from strongroom_node.runtime.problems.rejected_records import find_rejected_records
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.mount import Mount
@@ -57,8 +57,8 @@ class _NamespaceResult:
     issuers: list[tuple[str, "IssuerExpiry"]] = field(default_factory=list)
     renewals: list[public_certificates.ExpectedRenewal] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
-    has_rejected_records: bool = True
-    """False once a scan has found none."""
+    notes: dict[str, Problem] | None = None
+    """The rejected records among `problems`, or None if the scan failed."""
 
 
 class NamespaceScan:
@@ -159,11 +159,11 @@ class NamespaceScan:
                     result.problems.append(external.LEASES_IRREVOCABLE.report(f"{count} in all", mount=path))
                 result.problems += [problem async for problem in _check_sync(scope, path)]
                 result.problems += [problem async for problem in self._check_scim(scope, namespace_id, path)]
-            notes = []
-            if previous is None or previous.has_rejected_records:
-                notes = await list_rejected_records(scope, table, path, self._core.components.policies.offload)
-            result.problems += notes
-            result.has_rejected_records = bool(notes)
+            offload = self._core.components.policies.offload
+            result.notes = await find_rejected_records(
+                scope, table, path, offload, previous.notes if previous else None
+            )
+            result.problems += result.notes.values()
         except Exception as error:  # noqa: BLE001 -- a supervisor: one namespace must not hide the others
             result.write_count = None
             result.problems.append(nodes.NOT_CHECKED.report(type(error).__name__, mount=path, subject="the mounts"))

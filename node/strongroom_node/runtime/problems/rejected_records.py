@@ -1,7 +1,7 @@
 """Find the stored policies, roles and configurations of a namespace that a write would reject."""
 
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from functools import partial
 from typing import Final
 
@@ -26,46 +26,67 @@ _SUSPECT_TEXT: Final = re.compile(r"deny|_parameters|_ttl|_limit|_filter|control
 """Only a restriction can be a mistake. Most policies have none, and need not be parsed."""
 
 
-async def list_rejected_records(scope: Scope, table: MountTable, path: str, offload: Offload) -> list[Problem]:
-    """Return a note for each such record, and at most one more than a list shows. `path` is the namespace's."""
-    notes = []
-    async for mount_path, record_path, error in _iter_rejections(scope, table, offload):
+async def find_rejected_records(
+    scope: Scope, table: MountTable, path: str, offload: Offload, previous_notes: Mapping[str, Problem] | None
+) -> dict[str, Problem]:
+    """Return a note by the path of each such record, and at most one more than a list shows. `path` is the namespace's.
+
+    Given the result of an earlier call, only its records are checked again, because a write cannot add such a record.
+    """
+    selected_paths = None
+    if previous_notes is not None and len(previous_notes) <= PROBLEMS_PER_CODE_MAX:  # a longer result is incomplete
+        if not previous_notes:
+            return {}
+        selected_paths = set(previous_notes)
+    notes: dict[str, Problem] = {}
+    async for mount_path, record_path, error in _iter_rejections(scope, table, offload, selected_paths):
         note = security.RECORD_REJECTED.report(error, mount=path + mount_path, subject=path + mount_path + record_path)
-        notes.append(note)
+        notes.setdefault(mount_path + record_path, note)
         if len(notes) > PROBLEMS_PER_CODE_MAX:
             break
     return notes
 
 
-async def _iter_rejections(scope: Scope, table: MountTable, offload: Offload) -> AsyncIterator[tuple[str, str, str]]:
+async def _iter_rejections(
+    scope: Scope, table: MountTable, offload: Offload, selected_paths: set[str] | None
+) -> AsyncIterator[tuple[str, str, str]]:
     kv_mounts = {path for path, mount in table.all().items() if (mount.options or {}).get("version") == "2"}
-    async for record_path, error in _iter_policy_mistakes(scope, kv_mounts, offload):
+    async for record_path, error in _iter_policy_mistakes(scope, kv_mounts, offload, selected_paths):
         yield "sys/", record_path, error
     async for mount in iter_time_sliced(list(table.all().values())):
         module = (auth_registry if mount.is_auth else engine_registry).BUILTIN.get(mount.type)
-        if module is None or mount.is_external or mount.tainted:
+        record_paths = _select_below(selected_paths, mount.path)
+        if module is None or mount.is_external or mount.tainted or record_paths == set():
             continue
         await import_in_thread(module)
         load_type = auth_registry.load_auth_method if mount.is_auth else engine_registry.load_engine_type
         engine_type = load_type(mount.type)
         for check in (*engine_type.build_use_limit_checks(mount), *engine_type.record_checks):
-            async for record_path, error in check.iter_rejections(scope.view(mount.storage_prefix)):
+            async for record_path, error in check.iter_rejections(scope.view(mount.storage_prefix), record_paths):
                 yield mount.path, record_path, error
 
 
-async def _iter_policy_mistakes(scope: Scope, kv_mounts: set[str], offload: Offload) -> AsyncIterator[tuple[str, str]]:
+def _select_below(paths: set[str] | None, prefix: str) -> set[str] | None:
+    """Return the paths that have a prefix, without it. None means all paths."""
+    return None if paths is None else {path.removeprefix(prefix) for path in paths if path.startswith(prefix)}
+
+
+async def _iter_policy_mistakes(
+    scope: Scope, kv_mounts: set[str], offload: Offload, selected_paths: set[str] | None
+) -> AsyncIterator[tuple[str, str]]:
     """Yield the path below `sys/` and the first mistake of each such policy."""
-    async for name, text in _iter_texts(scope, ACL_PREFIX):
+    async for name, text in _iter_texts(scope, ACL_PREFIX, _select_below(selected_paths, "sys/policies/acl/")):
         if _SUSPECT_TEXT.search(text) and (mistakes := await offload(partial(_list_mistakes, name, text, kv_mounts))):
             yield f"policies/acl/{name}", mistakes[0]
-    async for name, text in _iter_texts(scope, PASSWORD_PREFIX):
+    names = _select_below(selected_paths, "sys/policies/password/")
+    async for name, text in _iter_texts(scope, PASSWORD_PREFIX, names):
         if (policy := await offload(partial(parse_password_policy, text))).unknown_keys:
             yield f"policies/password/{name}", policy.describe_unknown_keys()
 
 
-async def _iter_texts(scope: Scope, prefix: str) -> AsyncIterator[tuple[str, str]]:
+async def _iter_texts(scope: Scope, prefix: str, names: set[str] | None) -> AsyncIterator[tuple[str, str]]:
     view = scope.view(prefix)
-    async for name in iter_time_sliced(view.walk()):
+    async for name in iter_time_sliced(view.walk() if names is None else sorted(names)):
         if (record := view.get(name)) is not None:
             yield name, unpack(record)["text"]
 
