@@ -14,7 +14,7 @@ POLICY_SYNTAX: Final = Difference(
 )
 
 LITERAL_STAR: Final = Difference(
-    request="Write a policy with a `deny` or a constraint on a path such as `kv/*/db` or `kv/**`",
+    request="Write a policy with a `deny` or a constraint on a path such as `kv/*/db`, `kv/*.key` or `kv/+-prod`",
     strongroom="Rejected. A stored policy keeps working",
     vault="Accepted, and the rule matches nothing",
     openbao="Accepted",

@@ -42,9 +42,19 @@ def list_mistakes(path, body):
         ("kv/**", "kv/*"),
         ("kv/**/db", "kv/+/db"),
         ("kv/*/", "kv/+/"),
+        ("kv/*-prod", "kv/+"),
+        ("kv/*.key", "kv/+"),
+        ("kv/app*db", "kv/+"),
+        ("kv/*prod*", "kv/*"),
+        ("kv/tls-*.example.com", "kv/+"),
+        ("kv/*.example.com/*/key", "kv/*.example.com/+/key"),
+        ("kv/+-prod/*", "kv/+/*"),
+        ("kv/app_+/db", "kv/+/db"),
+        ("kv/app-+-prod", "kv/+"),
+        ("kv/app.+", "kv/+"),
     ],
 )
-def test_denial_with_a_literal_star_is_a_mistake_whose_suggestion_is_none(path, intended):
+def test_denial_with_a_false_wildcard_is_a_mistake_whose_suggestion_is_none(path, intended):
     (mistake,) = list_mistakes(path, DENY)
     assert mistake.startswith(f'path "{path}" restricts nothing')
     assert mistake.endswith(f'as in "{intended}"')
@@ -69,9 +79,20 @@ def test_any_restriction_with_a_literal_star_is_a_mistake(restriction):
     assert not list_mistakes("kv/+/db", f"{READ}\n{restriction}")
 
 
-@pytest.mark.parametrize(("path", "body"), [("kv/*/db", READ), ("kv/certs/*.example.com", DENY), ("*", DENY)])
-def test_grant_or_name_with_a_star_is_no_mistake(path, body):
-    assert not list_mistakes(path, body)
+def test_grant_with_a_literal_star_is_no_mistake():
+    assert not list_mistakes("kv/*/db", READ)
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *("*", "+", "kv/+/+/a*", "kv/certs/*.example.com", "kv/*.example.*", "kv/*.{{identity.entity.name}}"),
+        *("kv/c++/*", "kv/c++-17", "kv/+4930123", "kv/canal+/db", "kv/ann+test@example.com", "kv/+aGk+"),
+        *("sys/events/subscribe/kv*/data-write", "team/sys/events/subscribe/*-write"),
+    ],
+)
+def test_denial_of_a_plausible_name_with_a_star_or_plus_is_no_mistake(path):
+    assert not list_mistakes(path, DENY)
 
 
 @pytest.mark.parametrize(

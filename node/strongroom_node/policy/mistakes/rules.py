@@ -6,14 +6,24 @@ from typing import Final
 
 from strongroom_node.policy.rules import PathRule, Policy
 
-_LITERAL_STAR: Final = re.compile(r"\*(?=/|\*$)")
-"""A `*` that is meant as a wildcard. One before other text may be a real name, as in `certs/*.example.com`."""
+_FALSE_WILDCARD: Final = re.compile(r"\*(?!\Z)|(?<![^/._-])\+(?=[._-])|(?<=[._-])\+(?![^/])")
+"""A `*` before the end, or a `+` that is a word of a longer segment. Real names have `c++`, `+4930` and `canal+`."""
+
+_WILDCARD_HOST: Final = re.compile(r"(?<![^/])\*(?=\.(?:[\w-]++\.|\{\{))")
+"""The `*` of a real name such as `*.example.com`, which has more labels than `*.key`."""
+
+_EVENTS_PATH: Final = "sys/events/subscribe/"
+"""Its requests have the event type's `*` in their path."""
 
 
 def list_policy_mistakes(policy: Policy) -> list[str]:
-    """Describe each invalid condition, and each restriction whose path has a `*` that is no wildcard."""
-    ineffective_rules = (rule for rule in policy.rules if _LITERAL_STAR.search(rule.path) and _is_restricting(rule))
-    return [*policy.invalid_conditions, *map(_describe_literal_star, ineffective_rules)]
+    """Describe each invalid condition, and each restriction whose path has a `*` or `+` that is no wildcard."""
+    ineffective_rules = (rule for rule in policy.rules if _is_restricting(rule) and _has_false_wildcard(rule.path))
+    return [*policy.invalid_conditions, *map(_describe_false_wildcard, ineffective_rules)]
+
+
+def _has_false_wildcard(path: str) -> bool:
+    return _EVENTS_PATH not in path and _FALSE_WILDCARD.search(_WILDCARD_HOST.sub("a", path)) is not None
 
 
 def _is_restricting(rule: PathRule) -> bool:
@@ -23,11 +33,13 @@ def _is_restricting(rule: PathRule) -> bool:
     return rule.is_restriction or any(limits) or any(constraints)
 
 
-def _describe_literal_star(rule: PathRule) -> str:
-    intended_path = re.sub(r"(?<![^/])[^/*]*+\*[^/]*+(?=/)", "+", rule.path)
-    if intended_path.endswith("*"):
-        intended_path = intended_path.rstrip("*") + "*"
+def _describe_false_wildcard(rule: PathRule) -> str:
+    *parents, last = rule.path.split("/")
+    if _has_false_wildcard(last):
+        last = "*" if last.endswith("*") else "+"
+    intended_path = "/".join([*("+" if _has_false_wildcard(f"{each}/") else each for each in parents), last])
     return (
-        f"path {json.dumps(rule.path, ensure_ascii=False)} restricts nothing, because * is a wildcard only at the end;"
-        f" + matches one whole segment, as in {json.dumps(intended_path, ensure_ascii=False)}"
+        f"path {json.dumps(rule.path, ensure_ascii=False)} restricts nothing, because * is a wildcard only at the end,"
+        f" and + only as a whole segment: list the names, or match whole segments, as in"
+        f" {json.dumps(intended_path, ensure_ascii=False)}"
     )
