@@ -52,7 +52,7 @@ UNPRINTABLE_ADMINISTRATION: Final = Difference(
 )
 MISSPELLED_RESTRICTION: Final = Difference(
     request="A request that misspells a restriction by one or two letters, such as `bound_claim` or `num_use`,"
-    " or that has a TTL beside the `config` of a new mount",
+    " or that has a TTL beside the `config` of a new mount, or in that of a tune request",
     strongroom="Rejected, with [the intended name](reference/api-errors.md#unknown-fields)",
     vault="Accepted, without the restriction",
     openbao="Accepted",

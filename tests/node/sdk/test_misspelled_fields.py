@@ -70,6 +70,8 @@ async def test_unknown_field_that_loses_no_restriction_is_accepted(node, extra):
         ("sys/auth/a", {"type": "approle", "config": {"tokentype": "batch"}}, 'did you mean "token_type"'),
         ("sys/mounts/a", {"type": "kv", "max_lease_ttl": "1h"}, "move it into config"),
         ("sys/auth/a", {"type": "approle", "default_lease_ttl": 60, "config": {}}, "move it into config"),
+        ("sys/mounts/secret/tune", {"config": {"max_lease_ttl": "1h"}}, "move it out of config"),
+        ("sys/auth/token/tune", {"config": {"default_lease_ttl": 60}}, "move it out of config"),
         ("sys/audit/a", {"type": "file", "options": {"file_path": "stdout", "max_file": "3"}}, 'mean "max_files"'),
         ("sys/audit/a", {"type": "http", "options": {"uri": "http://127.0.0.1:1", "ca_cert": "a"}}, "without TLS"),
         ("auth/token/create", {"id": "a\n"}, "ends in a line break"),
@@ -82,6 +84,14 @@ async def test_nested_or_misplaced_setting_that_would_be_lost_is_rejected(node, 
 @pytest.mark.parametrize("extra", [{"max_lease_ttl": "0s"}, {"max_lease_ttl": "1h", "config": {"max_lease_ttl": "1h"}}])
 async def test_limit_beside_config_is_accepted_if_it_loses_nothing(node, extra):
     await node.request("update", "sys/mounts/a", type="kv", **extra)
+
+
+@pytest.mark.parametrize(
+    "body", [{"config": {"max_lease_ttl": 0}}, {"max_lease_ttl": 9, "config": {"max_lease_ttl": 9}}]
+)
+async def test_limit_in_the_config_of_a_tune_request_is_accepted_if_it_loses_nothing(node, body):
+    await node.request("update", "sys/mounts/secret/tune", default_lease_ttl=5, **body)
+    assert (await node.request("read", "sys/mounts/secret/tune")).data["default_lease_ttl"] == 5
 
 
 async def test_misspelling_that_terraform_sends_is_accepted(node):

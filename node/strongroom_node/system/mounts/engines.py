@@ -22,6 +22,7 @@ from strongroom_node.system.mounts.entries import (
     describe_mount,
     describe_tune,
     reject_misplaced_limits,
+    reject_nested_limits,
 )
 from strongroom_node.system.mounts.use_limits import require_enforceable_use_limits
 from strongroom_storage.crypto.entropy import random_uuid
@@ -97,6 +98,7 @@ async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Re
 async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
     """Change the settings that the request contains. Nothing is written if they are unchanged."""
     mount = await _find_tunable_mount(prefix, engine, request)
+    reject_nested_limits(request.data)
     tuned = build_tuned_entry(engine.components, mount, request.fields)
     if tuned.config.token_type == "batch" and mount.config.token_type != "batch":
         await require_enforceable_use_limits(engine.components, tuned)

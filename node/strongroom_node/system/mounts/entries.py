@@ -310,6 +310,14 @@ def reject_misplaced_limits(data: dict[str, Any]) -> None:
             raise BadRequest(f"{name} would have no effect: move it into config, or tune the mount afterwards")
 
 
+def reject_nested_limits(data: dict[str, Any]) -> None:
+    """Raise BadRequest if a tune request has a limit in `config`, where only an enable request has it."""
+    if isinstance(config := data.get("config"), dict):
+        for name in _LIMITS:
+            if config.get(name) not in _UNSET_LIMITS and name not in data:
+                raise BadRequest(f"{name} would have no effect: move it out of config, which a tune request ignores")
+
+
 def _parse_options(options: dict[str, Any]) -> dict[str, str]:
     return {str(name): str(value) for name, value in options.items()}
 
