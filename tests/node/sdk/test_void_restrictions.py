@@ -40,6 +40,8 @@ STORED_CASES = [
         ("database/roles/a", {"db_name": "a"}, {"revocation_statements": [statement]}, "did you mean {{name}}")
         for statement in (
             'DROP ROLE IF EXISTS "{{user}}"',
+            'DROP ROLE IF EXISTS "{{ name }}"',
+            'DROP ROLE IF EXISTS "{{ .Username }}"',
             'ALTER ROLE "{{name}}" NOINHERIT; DROP ROLE "{{user_name}}"',
         )
     ),

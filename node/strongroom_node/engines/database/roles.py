@@ -138,7 +138,7 @@ def _reject_misspelled_username(role: Role) -> None:
     statements = parse_statements(role.revocation_statements, PLAIN_TEXT)
     names = {placeholder.name for statement in statements for placeholder in statement.placeholders}
     for name in sorted(names.difference(PLACEHOLDERS)):
-        if find_intended_name(name, ("name", "user", "username")):
+        if find_intended_name(name.strip(" ."), ("name", "user", "username")):
             raise BadRequest(
                 f"revocation_statements has the unknown placeholder {{{{{name}}}}}, "
                 "so the user would outlive its lease: did you mean {{name}}?"
