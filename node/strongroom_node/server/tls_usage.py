@@ -1,4 +1,7 @@
-"""Reject a stanza that has TLS files but connects without TLS, because its token would cross the network readable."""
+"""Reject a stanza that has TLS files but connects without TLS, because its token would cross the network readable.
+
+Unlike a write through the API, a stanza may connect to loopback: that leaks nothing, and rejecting it stops a server.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final

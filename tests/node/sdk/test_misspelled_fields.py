@@ -10,6 +10,7 @@ from strongroom_node.sdk.internal import _misspelled_fields
 from strongroom_node.sdk.internal._misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX, iter_misspelled_restrictions
 from strongroom_node.sdk.request import Operation
 
+PEM = "-----BEGIN CERTIFICATE-----"
 JWT_ROLE = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": ["a"]}
 
 
@@ -73,7 +74,7 @@ async def test_unknown_field_that_loses_no_restriction_is_accepted(node, extra):
         ("sys/mounts/secret/tune", {"config": {"max_lease_ttl": "1h"}}, "move it out of config"),
         ("sys/auth/token/tune", {"config": {"default_lease_ttl": 60}}, "move it out of config"),
         ("sys/audit/a", {"type": "file", "options": {"file_path": "stdout", "max_file": "3"}}, 'mean "max_files"'),
-        ("sys/audit/a", {"type": "http", "options": {"uri": "http://127.0.0.1:1", "ca_cert": "a"}}, "without TLS"),
+        ("sys/audit/a", {"type": "http", "options": {"uri": "http://127.0.0.1:1", "ca_cert": PEM}}, "not encrypted"),
         ("auth/token/create", {"id": "a\n"}, "ends in a line break"),
     ],
 )

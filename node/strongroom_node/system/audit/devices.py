@@ -10,6 +10,7 @@ from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
 from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
+from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
@@ -37,8 +38,8 @@ async def enable_device(engine: "SystemEngine", request: Request) -> None:
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
         raise BadRequest(f"at most {OPTIONS_MAX} options of up to {OPTION_CHARACTERS_MAX} characters each are allowed")
     reject_misspelled_restrictions(options, COMMON_OPTIONS.union(*OPTIONS.values()))
-    if options.get("ca_cert") and not is_https(options.get("uri", "")):
-        raise BadRequest("the records and headers would be sent without TLS: use an https:// uri, or remove ca_cert")
+    if not is_https(options.get("uri", "")):
+        reject_certificates_without_tls("use an https:// uri", ca_cert=options.get("ca_cert", ""))
     device = create_device(
         _parse_device_path(request),
         request.get("type", ""),
