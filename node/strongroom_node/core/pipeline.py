@@ -391,9 +391,8 @@ class Pipeline:
             lockout.record_failure(route.mount, alias, address)
             raise
         if is_exempt is None:
-            lockout.record_success(route.mount, alias, address)
-        else:
-            lockout.reset_counters(route.mount, alias, address)
+            lockout.check(route.mount, alias, address)  # parallel guesses may have locked the user out meanwhile
+        lockout.record_success(route.mount, alias, address)
         return response
 
     # --- token and wrap ------------------------------------------------------------------------------

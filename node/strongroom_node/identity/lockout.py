@@ -291,11 +291,6 @@ class UserLockout:
             )
 
     def record_success(self, mount: Mount, alias: str, address: str = "") -> None:
-        """Reset the user's failure counter. Raise PermissionDenied if the user was locked out in the meantime."""
-        self.check(mount, alias, address)
-        self.reset_counters(mount, alias, address)
-
-    def reset_counters(self, mount: Mount, alias: str, address: str = "") -> None:
         """Reset the user's failure counters. A lockout stays in effect."""
         for user in _list_user_keys(mount, alias, address):
             self._failures.pop(self._namespace_id, user)

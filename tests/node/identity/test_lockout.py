@@ -126,8 +126,9 @@ def test_concurrent_logins_beyond_the_threshold_are_denied_whether_they_succeed_
         lockout.record_failure(userpass_mount(), "ann")
     with pytest.raises(PermissionDenied):
         lockout.record_failure(userpass_mount(), "ann")
+    lockout.record_success(userpass_mount(), "ann")
     with pytest.raises(PermissionDenied):
-        lockout.record_success(userpass_mount(), "ann")
+        lockout.check(userpass_mount(), "ann")
 
 
 def test_locked_users_can_be_listed_and_unlocked(clock):

@@ -4,6 +4,7 @@ import asyncio
 
 import bcrypt
 import pytest
+from support.harness.node import running_node
 
 from strongroom_node.auth.userpass import ENGINE, login, passwords
 from strongroom_node.auth.userpass.passwords import COST, DUMMY_HASH
@@ -189,3 +190,19 @@ async def test_lockout_alias_is_the_lowercase_username(users):
     fields = next(iter(index_named_paths(login.PATHS).values())).read({"username": "Ann"})
     request = Request(Operation.UPDATE, "auth/userpass/login/Ann", fields=fields)
     assert ENGINE.get_login_alias(request) == "ann"
+
+
+async def test_correct_password_is_denied_if_parallel_guesses_lock_the_user_out_during_its_check(monkeypatch):
+    authenticate_user = login._authenticate_user
+
+    async def lock_out_and_authenticate(engine, name, password):
+        for _ in range(5):
+            node.core.components.lockout.record_failure(engine.mount, name)
+        return await authenticate_user(engine, name, password)
+
+    async with running_node() as node:
+        await node.request("update", "sys/auth/userpass", type="userpass")
+        await node.request("update", "auth/userpass/users/ann", password="p")
+        monkeypatch.setattr(login, "_authenticate_user", lock_out_and_authenticate)
+        with pytest.raises(PermissionDenied):
+            await node.request("update", "auth/userpass/login/ann", "", password="p")
