@@ -8,7 +8,7 @@ from msgspec import Meta, Struct
 
 ProblemSeverity = Literal["critical", "warning", "unknown", "note"]
 SEVERITIES: Final[tuple[ProblemSeverity, ...]] = ("critical", "warning", "unknown", "note")
-"""The most urgent first. `unknown` marks something that could not be checked. A `note` is no verdict on health."""
+"""The most urgent first. `unknown` marks something that could not be checked. A `note` does not affect health."""
 
 VALUE_CHARACTERS_MAX: Final = 300
 """The limit of a name or an error in a summary. Tenants and external systems choose those."""

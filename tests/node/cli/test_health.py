@@ -47,7 +47,7 @@ def test_table_has_the_cause_on_the_first_line_and_no_control_characters(vault, 
     ]
 
 
-def test_note_follows_the_verdict_and_does_not_change_the_exit_code(vault, strongroom):
+def test_note_follows_the_health_status_and_does_not_change_the_exit_code(vault, strongroom):
     note = security.RECORD_REJECTED.report("no TLS", mount="db/", subject="db/config/a").describe()
     respond(vault, PUBLIC)
     vault.add_response("GET", DETAILS, {"data": {"problems": [], "notes": [note]}})

@@ -59,7 +59,7 @@ def test_home_lists_problems_first_as_text_with_their_age_remedy_and_links(open_
     tab.expect_title("Audit log")
 
 
-def test_note_is_listed_below_the_verdict_and_leaves_the_cluster_healthy(open_tab, api):
+def test_note_is_listed_below_the_health_status_and_leaves_the_cluster_healthy(open_tab, api):
     note = security.RECORD_REJECTED.report("no TLS", mount="db/", subject="db/config/a").describe()
     tab = open_tab()
     serve(tab, PROBLEMS, {"problems": [], "notes": [note]})

@@ -87,7 +87,7 @@ def _format_age(since: str | None) -> str:
 
 def format_problems(entries: list[Entry], width: int) -> str:
     """Format each problem as one line that starts with its severity, and then its remedy. Width 0 wraps nothing."""
-    lines = [] if _list_verdicts(entries) else ["OK  No problems"]
+    lines = [] if _exclude_notes(entries) else ["OK  No problems"]
     rows = [
         (entry["code"], " ".join(filter(None, (entry["node"], entry["mount"]))), _format_age(entry["since"]))
         for entry in entries
@@ -103,20 +103,20 @@ def format_problems(entries: list[Entry], width: int) -> str:
     return "\n".join(map(make_printable, lines))
 
 
-def _list_verdicts(entries: list[Entry]) -> list[Entry]:
+def _exclude_notes(entries: list[Entry]) -> list[Entry]:
     return [entry for entry in entries if entry["severity"] != "note"]
 
 
 def _select_exit_code(entries: list[Entry]) -> int:
     if any(entry["severity"] == "critical" for entry in entries):
         return EXIT_CRITICAL
-    return EXIT_WARNING if _list_verdicts(entries) else OK
+    return EXIT_WARNING if _exclude_notes(entries) else OK
 
 
 def _print_problems(context: Context, entries: list[Entry]) -> None:
     if context.format != "table":
         notes = [entry for entry in entries if entry["severity"] == "note"]
-        print_value(context, {"problems": _list_verdicts(entries)} | ({"notes": notes} if notes else {}))
+        print_value(context, {"problems": _exclude_notes(entries)} | ({"notes": notes} if notes else {}))
         return
     width = max(shutil.get_terminal_size().columns, 40) if context.streams.stdout.isatty() else 0
     context.streams.print_line(format_problems(entries, width))
