@@ -463,7 +463,8 @@ SECOND_GROUP_ALIAS: Final = Difference(
     handback=NO_EFFECT,
 )
 ENTITY_ALIAS_IN_USE: Final = Difference(
-    request="Create an entity alias with the name of an entity that is disabled, or has a policy or group",
+    request="Create an entity alias with the name of an entity that is disabled, or has a policy, an internal group "
+    "or its own MFA enforcement",
     strongroom="Rejected",
     vault="Accepted: that entity loses its alias",
     openbao="Accepted: that entity loses its alias",

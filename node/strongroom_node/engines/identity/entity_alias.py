@@ -1,5 +1,6 @@
 """Paths of entity aliases, under `entity-alias` and the deprecated `alias`."""
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
@@ -12,6 +13,7 @@ from strongroom_node.engines.identity.engine import (
     validate_name,
 )
 from strongroom_node.identity import entities, groups, keys, scim
+from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
@@ -45,6 +47,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     if not alias_id and not (name and accessor):
         raise BadRequest(_MISSING_FIELDS_ERROR)
     mount = engine.require_auth_mount(accessor) if accessor else None
+    enforcement_scan = await engine.store.mfa.scan_enforcements(select=lambda each: bool(each.identity_entity_ids))
     now = engine.store.now()
     with engine.store.view.transaction() as tx:
         current_owner = _find_current_owner(tx, alias_id, accessor, name)
@@ -67,7 +70,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         warnings = []
         if current_owner is not None and current_owner.id != target.id:
             if not alias_id:
-                _require_unconfigured_owner(tx, current_owner, alias)
+                _require_unconfigured_owner(tx, current_owner, alias, enforcement_scan.finish().values())
             warnings += _remove_alias(tx, current_owner, alias.id, now)
         updated_target = entities.put_alias(tx, target, msgspec.structs.replace(alias, **changes), now)
         scim.check_entity_change(tx, target, updated_target)
@@ -76,17 +79,28 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     return Response(data={"canonical_id": target.id, "id": alias.id}, warnings=warnings)
 
 
-def _require_unconfigured_owner(tx: Transaction, owner: Entity, alias: Alias) -> None:
-    """Raise BadRequest if taking the alias would end its owner's access, or let a disabled owner log in again.
+def _require_unconfigured_owner(
+    tx: Transaction, owner: Entity, alias: Alias, enforcements: Iterable[Enforcement]
+) -> None:
+    """Raise BadRequest if taking the alias would end its owner's access, or lift a restriction of its logins.
 
-    The error omits the alias's name, which may be a role ID.
+    External groups do not count, because the next login fills them. The error omits the alias's name, which may be a
+    role ID.
     """
-    if owner.disabled or owner.policies or groups.list_direct_groups(tx, owner.id):
-        reason = "is disabled" if owner.disabled else "has policies or groups"
-        raise BadRequest(
-            f'combination of mount and alias name is already in use by the entity "{owner.name}", which {reason}: '
-            f"use that entity, or move the alias by writing canonical_id to identity/entity-alias/id/{alias.id}"
-        )
+    owner_ids = {owner.id, *owner.merged_ids}
+    direct_groups = (groups.get(tx, group_id) for group_id in groups.list_direct_groups(tx, owner.id))
+    if owner.disabled:
+        reason = "is disabled"
+    elif owner.policies or any(group is not None and group.type == "internal" for group in direct_groups):
+        reason = "has policies or groups"
+    elif any(owner_ids.intersection(enforcement.identity_entity_ids) for enforcement in enforcements):
+        reason = "an MFA login enforcement names"
+    else:
+        return
+    raise BadRequest(
+        f'combination of mount and alias name is already in use by the entity "{owner.name}", which {reason}: '
+        f"use that entity, or move the alias by writing canonical_id to identity/entity-alias/id/{alias.id}"
+    )
 
 
 def _remove_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> list[str]:

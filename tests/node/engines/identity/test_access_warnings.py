@@ -1,10 +1,12 @@
 """A write that takes access from an entity, or from the members of a group, returns a warning or is rejected."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
 from support.harness.node import running_node
 
+from strongroom_node.identity import groups
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.response import WARNING_HEADER
 
@@ -185,3 +187,23 @@ async def test_new_alias_takes_the_name_of_an_enabled_entity_without_policies_or
     assert (await node.request("read", f"identity/entity-alias/id/{ids['bob_alias']}")).data["canonical_id"] == ids[
         "carl"
     ]
+
+
+async def test_new_alias_takes_the_name_of_an_entity_that_is_only_in_external_groups(node, ids):
+    with node.core.components.identity.view.transaction() as tx:
+        groups.add_member(tx, ids["admins"], ids["bob"])  # as a login does
+    await tx.commit()
+    await send(node, ids, "update identity/entity-alias name=bob mount_accessor={first} canonical_id={carl}")
+    assert (await node.request("read", "identity/entity/name/carl")).data["aliases"][0]["name"] == "bob"
+
+
+@pytest.mark.parametrize(("target", "is_rejected"), [("bob", True), ("merged", True), ("ann", False)])
+async def test_new_alias_does_not_take_the_name_of_an_entity_that_an_enforcement_names(node, ids, target, is_rejected):
+    ids["merged"] = (await node.request("update", "identity/entity", name="merged")).data["id"]
+    ids["method"] = (await node.request("update", "identity/mfa/method/totp", issuer="a")).data["method_id"]
+    enforcement = f"identity/mfa/login-enforcement/e mfa_method_ids={{method}} identity_entity_ids={ids[target]}"
+    await send(node, ids, f"update {enforcement}")
+    await send(node, ids, "update identity/entity/merge from_entity_ids={merged} to_entity_id={bob}")
+    with pytest.raises(BadRequest, match="MFA login enforcement") if is_rejected else nullcontext():
+        await send(node, ids, "update identity/entity-alias name=bob mount_accessor={first} canonical_id={carl}")
+    assert bool((await node.request("read", "identity/entity/name/bob")).data["aliases"]) == is_rejected
