@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from string import ascii_lowercase, ascii_uppercase, digits
 from typing import Final
 
+from msgspec.structs import replace
+
 from strongroom_node import hcl
 from strongroom_node.policy.parse import decode_policy_text
 from strongroom_node.sdk.errors import format_multierror
@@ -60,7 +62,7 @@ DEFAULT_POLICY: Final = PasswordPolicy(
 def parse_password_policy(text: str) -> PasswordPolicy:
     """Parse a password policy in HCL or JSON, optionally base64-encoded. Raises PasswordPolicyInvalid."""
     try:
-        tree = hcl.parse(decode_policy_text(text))
+        tree = _lowercase_keys(hcl.parse(decode_policy_text(text)))
         policy = PasswordPolicy(
             _parse_integer(tree, "length"), tuple(_parse_rules(tree)), tuple(_iter_unknown_keys(tree))
         )
@@ -72,6 +74,13 @@ def parse_password_policy(text: str) -> PasswordPolicy:
     if not LENGTH_MIN <= policy.length <= LENGTH_MAX:
         raise PasswordPolicyInvalid(f"passwords must be between {LENGTH_MIN} and {LENGTH_MAX} characters")
     return policy
+
+
+def _lowercase_keys(tree: hcl.ObjectValue) -> hcl.ObjectValue:
+    """Ignore the case of keys, as Vault does. A key that is lowercase already overrides its other spellings."""
+    items = sorted(tree.items, key=lambda item: item.name.islower())
+    lowercased = (replace(item, keys=(replace(item.keys[0], text=item.name.lower()), *item.keys[1:])) for item in items)
+    return replace(tree, items=tuple(lowercased))
 
 
 def _find_errors(policy: PasswordPolicy) -> Iterator[str]:
@@ -97,16 +106,19 @@ def _parse_rules(tree: hcl.ObjectValue) -> Iterator[CharsetRule]:
         if kind != "charset":
             reason = f"unable to parse rules: unable to parse rule {kind}: unrecognized rule type {kind}"
             raise PasswordPolicyInvalid(f"invalid password policy: {reason}")
-        charset = block.body.find("charset")
+        body = _lowercase_keys(block.body)
+        charset = body.find("charset")
         if charset is not None and not (isinstance(charset, hcl.Literal) and isinstance(charset.value, str)):
             raise hcl.HCLError(charset.position, "'charset' must be a string")
-        yield CharsetRule("" if charset is None else charset.text, max(0, _parse_integer(block.body, "min-chars")))
+        yield CharsetRule("" if charset is None else charset.text, max(0, _parse_integer(body, "min-chars")))
 
 
 def _iter_unknown_keys(tree: hcl.ObjectValue) -> Iterator[str]:
     yield from (item.name for item in tree.items if item.name not in {"length", "rule"})
     for block in hcl.blocks(tree, "rule"):
-        yield from (item.name for item in block.body.items if item.name not in {"charset", "min-chars"})
+        yield from (
+            item.name for item in _lowercase_keys(block.body).items if item.name not in {"charset", "min-chars"}
+        )
 
 
 def _parse_integer(tree: hcl.ObjectValue, name: str) -> int:

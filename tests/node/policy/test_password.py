@@ -95,3 +95,15 @@ def test_improbable_min_chars_rule_is_met_and_the_password_is_shuffled():
     password = PasswordGenerator(random_bytes).generate(policy)
     assert password.count("a") >= 90
     assert password[:90] != "a" * 90
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'Length = 8\nRule "charset" {\n CharSet = "ab"\n Min-Chars = 3\n}',
+        '{"LENGTH": 8, "rule": [{"charset": {"charset": "ab", "Min-Chars": 3}}]}',
+        'length = 8\nLength = 9\nrule "charset" {\n charset = "ab"\n min-chars = 3\n Min-Chars = 30\n}',
+    ],
+)
+def test_keys_are_case_insensitive_and_the_lowercase_one_wins(text):
+    assert parse_password_policy(text) == PasswordPolicy(8, (CharsetRule("ab", 3),))

@@ -12,7 +12,7 @@ from strongroom_node.policy.acl_cache import Offload
 from strongroom_node.policy.mistakes.kv_paths import find_misplaced_rules
 from strongroom_node.policy.mistakes.rules import list_policy_mistakes
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
-from strongroom_node.policy.password import parse_password_policy
+from strongroom_node.policy.password import PasswordPolicyInvalid, parse_password_policy
 from strongroom_node.policy.store import ACL_PREFIX, PASSWORD_PREFIX
 from strongroom_node.problems.declared import security
 from strongroom_node.problems.listing import PROBLEMS_PER_CODE_MAX
@@ -80,8 +80,8 @@ async def _iter_policy_mistakes(
             yield f"policies/acl/{name}", mistakes[0]
     names = _select_below(selected_paths, "sys/policies/password/")
     async for name, text in _iter_texts(scope, PASSWORD_PREFIX, names):
-        if (policy := await offload(partial(parse_password_policy, text))).unknown_keys:
-            yield f"policies/password/{name}", policy.describe_unknown_keys()
+        if mistake := await offload(partial(_find_password_mistake, text)):
+            yield f"policies/password/{name}", mistake
 
 
 async def _iter_texts(scope: Scope, prefix: str, names: set[str] | None) -> AsyncIterator[tuple[str, str]]:
@@ -97,3 +97,11 @@ def _list_mistakes(name: str, text: str, kv_mounts: set[str]) -> list[str]:
     except PolicyInvalid as error:
         return [str(error)]
     return mistakes + [rule.message for rule in find_misplaced_rules(text, kv_mounts) if rule.loses_restriction]
+
+
+def _find_password_mistake(text: str) -> str:
+    try:
+        policy = parse_password_policy(text)
+    except PasswordPolicyInvalid as error:  # 0.9.0 ignored a key such as `Min-Chars`, whatever its value
+        return str(error)
+    return policy.describe_unknown_keys() if policy.unknown_keys else ""
