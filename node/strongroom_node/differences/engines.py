@@ -256,7 +256,7 @@ VOID_ROLE_RESTRICTION: Final = Difference(
     handback=NO_EFFECT,
 )
 VOID_FIELD: Final = Difference(
-    request="Set `managed_key_name` or `managed_key_id`, `ttl` or `max_ttl` in the `ldap` engine's `config`, or "
+    request="Set `managed_key_name` or `managed_key_id`, or "
     "`role_arn` or `service_account_email` in a cloud's configuration",
     strongroom="Rejected",
     vault="Accepted, without effect",

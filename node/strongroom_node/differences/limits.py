@@ -23,14 +23,6 @@ BATCH_MOUNT_USES: Final = Difference(
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
 )
-BATCH_TOKEN_ID: Final = Difference(
-    request="Request a batch token with a custom `id`",
-    strongroom="Rejected",
-    vault="Accepted, with another ID",
-    openbao="Accepted, with another ID",
-    takeover=NO_EFFECT,
-    handback=NO_EFFECT,
-)
 ROLE_DEFAULT_POLICY: Final = Difference(
     request="The `default` policy, from a token role with `token_no_default_policy` and no list of policies",
     strongroom="Omitted",

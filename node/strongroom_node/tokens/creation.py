@@ -195,6 +195,8 @@ def draft_token(
         creators=_select_creators(context, entity_id),
     )
     draft = _apply_lifetime(entry, token_request, parent, role, context)
+    if token_request.id and token_type == "batch":
+        draft.warnings.append("id has no effect: a batch token cannot have a custom ID")
     if role is not None:
         draft.warnings.extend(_list_role_overrides(token_request, role, draft.entry))
     return draft
@@ -282,7 +284,6 @@ def _resolve_token_type(token_request: TokenRequest, role: TokenRole | None) -> 
         return "service"
     for name, value in (
         ("explicit_max_ttl", token_request.explicit_max_ttl),
-        ("id", token_request.id),
         ("num_uses", token_request.num_uses),
         ("period", token_request.period),
     ):

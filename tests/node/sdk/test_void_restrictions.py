@@ -68,7 +68,6 @@ REQUEST_CASES = [
         ("sys/external-keys/configs/a", {"plugin": "transit", "verify": False, **HTTP}, {field: PEM}, PLAINTEXT)
         for field in ("tls_ca_cert_bytes", "tls_client_cert_bytes")
     ),
-    *(("ldap/config", LDAP, {field: "1h"}, UNSUPPORTED) for field in ("ttl", "max_ttl")),
     *(
         (path, {}, fields, UNSUPPORTED)
         for path in ("auth/ldap/config", "aws/config/root", "auth/aws/config/client")
@@ -97,7 +96,7 @@ ACCEPTED_CASES = [
     ("consul/config/access", {"address": "unix:///nonexistent", "token": "t", "ca_cert": PEM}),
     ("auth/ldap/config", LDAP | {"certificate": PEM, "url": "ldaps://127.0.0.1:1,ldap://127.0.0.1:2"}),
     ("auth/ldap/config", LDAP | {"certificate": PEM, "rotation_url": "ldaps://127.0.0.1:2"}),
-    ("ldap/config", LDAP | {"ttl": 0, "max_ttl": "0s"}),
+    ("ldap/config", LDAP | {"ttl": "1h", "max_ttl": "2h"}),
     ("kubernetes/config", {"kubernetes_ca_cert": PEM}),
     ("aws/roles/a", {"credential_type": "session_token", "mfa_serial_number": "arn"}),
     ("pki/roles/a", {"key_usage": "DigitalSignature,Other", "ext_key_usage": "Other"}),

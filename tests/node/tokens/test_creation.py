@@ -373,10 +373,10 @@ def test_parameter_that_a_role_overrides_causes_a_warning(name, value, overridin
     assert list_warnings(agreeing, **{name: value}) == list_warnings(overriding) == []
 
 
-def test_custom_id_of_a_batch_token_is_rejected():
+def test_custom_id_of_a_batch_token_causes_a_warning():
     role = TokenRole(name="ci", token_type="batch")
-    with pytest.raises(BadRequest, match='batch tokens cannot have "id" set'):
-        draft_token(TokenRequest(id="mine"), PARENT, role, build_context(is_sudo=True))
+    [warning] = draft_token(TokenRequest(id="mine"), PARENT, role, build_context(is_sudo=True)).warnings
+    assert warning.startswith("id has no effect")
 
 
 @pytest.mark.parametrize(

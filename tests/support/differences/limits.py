@@ -40,11 +40,6 @@ def prepare_batch_mount_uses(source, last_write):
     return observe
 
 
-@probe(limits.BATCH_TOKEN_ID)
-def prepare_batch_token_id(_source):
-    return observe_post("auth/token/create", type="batch", id="custom", policies=["a"])
-
-
 @probe(limits.ROLE_DEFAULT_POLICY, "auth/token/roles/no-default")
 def prepare_role_default_policy(source):
     source.post("auth/token/roles/no-default", token_no_default_policy=True)

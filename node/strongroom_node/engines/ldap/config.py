@@ -100,10 +100,7 @@ _COMPATIBILITY_FIELDS: Final[dict[str, Field]] = {
         for name in (*settings.FIELDS, "enable_samaccountname_login")
         if name not in _SETTINGS_FIELDS
     },
-    **{
-        name: Unsupported("set the TTLs on a role, a library set or the mount", default=0)
-        for name in ("ttl", "max_ttl")
-    },
+    **{name: Ignored("set the TTLs on a role, a library set or the mount.", default=0) for name in ("ttl", "max_ttl")},
     "rotation_policy": Unsupported("use rotation_period or rotation_schedule"),
     "self_managed": Unsupported(
         "self-managed rotation is not supported; set binddn to an account that can change other accounts' passwords"

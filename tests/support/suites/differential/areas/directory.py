@@ -101,7 +101,6 @@ EXPECTED = {
     f"ldap/config binddn|bindpass {_EMPTY} *": _NEEDED,
     f"ldap/config credential_type|schema|url {_EMPTY} status": LENIENT,
     f"ldap/config {_AUTH_SETTINGS} * *": "Only the auth method uses it. We return a warning, and do not store it.",
-    "ldap/config max_ttl|ttl untidy status": "They limit no lease on either server, so we reject them.",
     "*ldap/config|ldap/role/*|database/config/* *_timeout|*_ttl|*_lifetime null *": _NULL_DURATION,
     "auth/ldap/config disable_automated_rotation untidy *": ENTERPRISE,
     "*ldap/config|database/config/* rotation_policy * *": ENTERPRISE,
