@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from strongroom_node.spelling import find_intended_name
 
-KNOWN = ("ttl", "host", "period", "bound_claims", "bound_claims_type", "min_version", "max_version")
+KNOWN = ("ttl", "host", "period", "bound_claims", "bound_claims_type", "min_version", "max_version", "policies")
 
 
 @pytest.mark.parametrize(
@@ -21,6 +21,10 @@ KNOWN = ("ttl", "host", "period", "bound_claims", "bound_claims_type", "min_vers
         ("max_versions", "max_version"),
         ("tll", "ttl"),
         ("perod", "period"),
+        ("policy", "policies"),
+        ("policeis", "policies"),
+        ("b-o-u-n-d-claims", "bound_claims"),
+        ("boundClaimsTyp", "bound_claims_type"),
         ("bnd_claim", None),
         ("url", None),
         ("port", None),
@@ -31,7 +35,7 @@ def test_nearest_name_is_found(name, intended):
     assert find_intended_name(name, KNOWN) == intended
 
 
-@given(st.text("abc_", min_size=6, max_size=20), st.data())
+@given(st.text("abc", min_size=6, max_size=20), st.data())
 def test_any_two_edits_are_found_and_three_insertions_are_not(known, data):
     name = known
     for _ in range(2):

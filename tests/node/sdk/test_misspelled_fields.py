@@ -27,6 +27,9 @@ async def node():
         ("auth/jwt", "auth/jwt/role/ci", JWT_ROLE, {"bound_claim": {"repository": "shop"}}, "bound_claims"),
         ("auth/approle", "auth/approle/role/web", {}, {"secret_id_num_use": 1}, "secret_id_num_uses"),
         ("mounts/pki", "pki/roles/web", {}, {"allow_ip_san": False}, "allow_ip_sans"),
+        ("auth/approle", "auth/approle/role/web", {}, {"secretIdNumUses": 1}, "secret_id_num_uses"),
+        ("auth/approle", "auth/approle/role/web", {}, {"token_policy": "a"}, "token_policies"),
+        ("mounts/pki", "pki/roles/web", {}, {"use_csr_san": False}, "use_csr_sans"),
         ("mounts/pki", "pki/roles/web", {}, {"Max-TTL": "1h"}, "max_ttl"),
     ],
 )
@@ -40,6 +43,13 @@ async def test_record_with_a_misspelled_restriction_is_not_stored(node, prefix, 
     assert error.messages == (f'unknown parameter "{name}": did you mean "{intended}"?',)
     assert type(await node.expect_error("read", prefix + path)) is NotFound
     await node.request("update", prefix + path, "root", body | {intended: value})
+
+
+@pytest.mark.parametrize("field", ["hide_root", "rotation_schedule", "end_sessions", "password_authentication"])
+async def test_connection_with_a_misspelled_protection_is_rejected(node, field):
+    await node.request("update", "sys/mounts/database", type="database")
+    body = {"plugin_name": "postgresql-database-plugin", f"{field}x": "1"}
+    assert f'did you mean "{field}"' in str(await node.expect_error("update", "database/config/a", "root", body))
 
 
 async def test_no_token_is_created_with_a_misspelled_limit(node):
@@ -75,6 +85,9 @@ async def test_unknown_field_that_loses_no_restriction_is_accepted(node, extra):
         ("sys/auth/token/tune", {"config": {"default_lease_ttl": 60}}, "move it out of config"),
         ("sys/audit/a", {"type": "file", "options": {"file_path": "stdout", "max_file": "3"}}, 'mean "max_files"'),
         ("sys/audit/a", {"type": "http", "options": {"uri": "http://127.0.0.1:1", "ca_cert": PEM}}, "not encrypted"),
+        ("auth/token/create", {"policy": "default"}, 'did you mean "policies"'),
+        ("auth/token/roles/a", {"allowed_policy": "a"}, 'did you mean "allowed_policies"'),
+        ("auth/token/roles/a", {"disallowed_policy": "a"}, 'did you mean "disallowed_policies"'),
         ("auth/token/create", {"id": "a\n"}, "ends in a line break"),
     ],
 )

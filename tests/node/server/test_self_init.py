@@ -303,7 +303,11 @@ def test_diagnose_checks_the_parameters_of_built_in_paths_only(tmp_path, stanzas
 @pytest.mark.parametrize(
     ("path", "harmless", "fatal"),
     [
-        ("auth/a/role/r", "ttl max_ttl comment token_polic", "token_polici Token-TTL secret_id_bound_cidr Policies"),
+        (
+            "auth/a/role/r",
+            "ttl max_ttl comment token_plcs",
+            "token_policy token_polici Token-TTL secret_id_bound_cidr Policies",
+        ),
         ("auth/token/create", "url display_nam metadata", "tll tlt num_use renewible explicit_maxx_ttl"),
         ("auth/jwt/role/r", "oidc_scope", "bound_claim bound_audience allowed_redirect_urls"),
         ("pki/roles/r", "organisation", "alowed_domain enforce_hostname"),

@@ -17,11 +17,14 @@ _RESTRICTING_FIELD: Final = re.compile(
     r"|ttl|period|expir|not_after|num_uses|max_|min_|renewable|token_type|lockout|mfa|tls|ocsp|ca_cert|ca_pem|issuer"
     r"|^certificate|^identity_|^auth_method_|^assignments|^member_|groups|_flag$|key_usage|critical_options|server_id"
     r"|ca_file|ca_path|trusted_ca|associated_data|delete_version_after|revocation_statements|pgp_key|^dry_run"
+    r"|hide_root|rotation_|use_csr_|reject_|end_sessions|not_before|leeway|serial_number_source|supported_algs|^scheme$"
+    r"|^key_(type|bits)$|^derived$|^lease(_max)?$|block_interval|secondary_rate|inheritable|metadata_cas|local_secret_ids"
+    r"|valid_principals|session_tags|deletion_ldif|kms_key|enable_kms|side_encryption|password_authentication"
 )
 """Matches the names of the fields that decide who gets access, to what, or for how long."""
 
 UNKNOWN_FIELDS_CHECKED_MAX: Final = 100
-"""Bounds the work for one request to 20 ms on the path with the most fields, a PKI role, which has 56."""
+"""Bounds the work for one request to 50 ms on the path with the most fields, a PKI role, which has 56."""
 
 _CLIENT_MISSPELLINGS: Final = frozenset({"min_encryption_versoin"})
 """Terraform's provider sends this whenever it creates a transit key, which then has only one version."""
