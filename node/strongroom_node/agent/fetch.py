@@ -90,7 +90,7 @@ class Fetcher:
                 return await self._load_local(dependency)
 
     async def _read(self, read: SecretRead, token: str, path: str) -> FetchResult:
-        mount = await self._session.mounts.resolve(read.path)  # cached by `find_api_path`
+        mount = self._session.mounts.get_cached(read.path) or Mount()  # `find_api_path` has just resolved it
         try:
             return self._parse(await self._session.request("GET", path, query=dict(read.query), token=token), mount)
         except NotFound as error:

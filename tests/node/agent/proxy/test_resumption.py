@@ -7,6 +7,7 @@ import pytest
 from support.harness.clocks import ManualClock
 
 from strongroom_client.errors import RequestRejected
+from strongroom_client.mounts import MountCache
 from strongroom_client.token_renewer import TokenRenewer
 from strongroom_node.agent.config.schema import PersistConfig
 from strongroom_node.agent.proxy import cache_file
@@ -34,6 +35,7 @@ class Pod:
             path=str(directory), service_account_token_file=str(directory / "jwt"), keep_after_import=True
         )
         self.clock = ManualClock()
+        self.mounts = MountCache(self)
         self.responses = []
         self._start()
         self.log_in("first")
