@@ -15,7 +15,6 @@ def test_editor_shows_errors_at_their_line_and_warns_before_saving_a_wrong_kv_pa
         ('path "b" {\n  capabilities = ["reed"]\n}', 'Line 5: path "b": invalid capability "reed"'),
         ('path "b" {\n\n  capability = ["read"]\n}', 'Line 6: path "b": invalid key "capability"'),
         ('path "b" {\n  capabilities = ["read" "list"]\n}', "Line 5: "),
-        ('path "secret/b/*" { capabilities = ["deny"] }', "The deny on line 4 would not apply"),
     ]:
         tab.fill("Rules", VALID_RULE + mistake)
         tab.click("Create")

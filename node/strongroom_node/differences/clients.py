@@ -38,7 +38,7 @@ REPEATED_KEY: Final = Difference(
     handback=NO_EFFECT,
 )
 RESTRICTION_WITHOUT_PREFIX: Final = Difference(
-    request="`policy write` with a `deny` or a constraint on a KV version 2 path without `data/`",
+    request="Write a policy with a `deny` or a constraint on a KV version 2 path without `data/`",
     strongroom="Rejected, unless the policy also has it for the right path",
     vault="Accepted, without effect",
     openbao="Accepted, without effect",

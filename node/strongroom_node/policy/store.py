@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -139,22 +139,31 @@ class PolicyStore:
         return self._acl_policies.get_modify_index(name.lower())
 
     async def write(
-        self, name: str, text: str, settings: PolicySettings = DEFAULT_SETTINGS, cas: int | None = None
+        self,
+        name: str,
+        text: str,
+        settings: PolicySettings = DEFAULT_SETTINGS,
+        cas: int | None = None,
+        *,
+        kv_mounts: Collection[str] = (),
     ) -> Policy:
         """Create or replace a policy, given in HCL, JSON or base64. See `_check_cas`. Raises BadRequest."""
-        policy = await self.validate(name, text)
+        policy = await self.validate(name, text, kv_mounts)
         await self._put_policy(name.lower(), decode_policy_text(text), settings, cas)
         return policy
 
-    async def validate(self, name: str, text: str) -> Policy:
-        """Parse a policy without storing it. Raises BadRequest if a write would reject its name or text."""
+    async def validate(self, name: str, text: str, kv_mounts: Collection[str]) -> Policy:
+        """Parse a policy without storing it. Raises BadRequest if a write would reject its name or text.
+
+        `kv_mounts` are the paths of the namespace's KV version 2 mounts.
+        """
         if not text:
             raise BadRequest("'policy' parameter not supplied or empty")
         name = name.lower()
         text = decode_policy_text(text)
         try:
             is_small = len(text) <= INLINE_CHARACTERS_MAX
-            parse = partial(_parse_new_policy, name, text, self.bytes_max)
+            parse = partial(_parse_new_policy, name, text, self.bytes_max, kv_mounts)
             policy = parse() if is_small else await self.offload(parse)
         except PolicyInvalid as error:
             raise BadRequest(str(error)) from None
@@ -311,12 +320,12 @@ def _check_cas(cas: int | None, version: int, *, is_required: bool) -> None:
         raise BadRequest(f"check-and-set parameter {cas} did not match the current version {version}")
 
 
-def _parse_new_policy(name: str, text: str, bytes_max: int) -> Policy:
+def _parse_new_policy(name: str, text: str, bytes_max: int, kv_mounts: Collection[str]) -> Policy:
     """Parse a new policy. Raises PolicyInvalid, or BadRequest if the policy exceeds a limit or has a mistake."""
     policy = parse_policy(name, text)
     if reason := policy.limit_violation or PolicySet((policy,), bytes_max).limit_violation:
         raise BadRequest(f"the policy is too large: {reason}")
-    if mistakes := list_policy_mistakes(policy):
+    if mistakes := list_policy_mistakes(policy, kv_mounts):
         raise BadRequest(format_multierror(*mistakes[:_MISTAKES_REPORTED_MAX]))
     return policy
 

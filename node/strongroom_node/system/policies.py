@@ -118,7 +118,8 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
     settings = PolicySettings(_parse_expiry(request, engine.components.now()), request.get("cas_required", False))
     cas = None if request.data.get("cas") in ("", None) else request.get("cas")  # both would be converted to 0
     with engine.components.metrics.measure_duration("policy.set_policy"):
-        policy = await engine.components.policies.write(name, text, settings, cas)
+        kv_mounts = engine.components.mounts.list_kv_v2_paths()
+        policy = await engine.components.policies.write(name, text, settings, cas, kv_mounts=kv_mounts)
     response.warnings += _list_unknown_name_warnings(engine.components.identity, policy)
     if name != name.lower():
         response.warn(f"policy name was converted to {name.lower()}")

@@ -4,12 +4,12 @@ import pytest
 from msgspec.structs import replace
 from support.harness.catalog import list_paths
 from support.harness.namespaces import create_namespaces
-from support.harness.node import running_node
+from support.harness.node import running_node, store_policy
 from support.harness.polling import wait_until
 from support.harness.problems import read_problems
 from support.harness.raft_node import Body, running_raft_node
 
-from strongroom_node.policy.mistakes.kv_paths import KV_V2_PREFIXES
+from strongroom_node.policy.mistakes.kv_paths import KV_V2_PREFIXES, RESTRICTIONS_CHECKED_MAX
 from strongroom_node.policy.mistakes.rules import list_policy_mistakes
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.runtime.problems import rejected_records
@@ -29,7 +29,7 @@ async def node():
 
 
 def list_mistakes(path, body):
-    return list_policy_mistakes(parse_policy("p", f'path "{path}" {{\n{body}\n}}'))
+    return list_policy_mistakes(parse_policy("p", f'path "{path}" {{\n{body}\n}}'), ())
 
 
 @pytest.mark.parametrize(
@@ -179,8 +179,12 @@ async def test_noted_role_stays_listed_after_other_writes(node):
     assert not await read_problems(node.core, "record_rejected")
 
 
-async def test_denial_without_data_in_kv_version_2_is_a_note(node):
-    await node.policy("lost", f'path "secret/shop/*" {{ {DENY} }}')
+async def test_denial_without_data_in_kv_version_2_is_rejected_and_a_stored_one_is_a_note(node):
+    text = f'path "secret/shop/*" {{ {DENY} }}'
+    assert "matches nothing" in str(await node.expect_error("update", "sys/policies/acl/lost", policy=text))
+    await store_policy(node.core.components, "lost", text)
+    await node.request("update", "sys/mounts/old", type="kv")
+    await node.policy("version-1", text.replace("secret/", "old/"))
     await node.policy("both", f'path "secret/shop/*" {{ {DENY} }}\npath "secret/data/shop/*" {{ {DENY} }}')
     await node.policy("grant", f'path "secret/shop/*" {{ {READ} }}\npath "sys/*" {{ {DENY} }}')
     (note,) = await read_problems(node.core, "record_rejected")
@@ -222,3 +226,8 @@ async def test_known_prefixes_are_those_of_kv_version_2(node):
         url.split("/")[1] for url, path in list_paths(node) if url.startswith("secret/") and not path.accepts_any_fields
     ]
     assert sorted(set(routes)) == list(KV_V2_PREFIXES)
+
+
+def test_number_of_checked_restrictions_is_bounded():
+    text = "".join(f'path "kv/{number}" {{ {DENY} }}\n' for number in range(RESTRICTIONS_CHECKED_MAX + 1))
+    assert len(list_policy_mistakes(parse_policy("p", text), {"kv/"})) == RESTRICTIONS_CHECKED_MAX

@@ -10,23 +10,10 @@ export function onlyRulesThatCannotWorkGetAWarning(assertEqual) {
 		checkRules(`path "${path}" { capabilities = ["${capability}"] }\n${other}`, MOUNTS).length;
 	for (const path of ["v2/*", "v2/da*", "v2/+/a", "v2/data/a", "v2/config", "v1/a", "v22/a"])
 		assertEqual(count(path), 0);
-	for (const path of ["v2/a", "/v2/a/*", "v2/database/*", "v2/config/*", "v1/*/a"]) assertEqual(count(path), 1);
+	for (const path of ["v2/a", "/v2/a/*", "v2/database/*", "v1/*/a"]) assertEqual(count(path), 1);
 	assertEqual(count("v2/data/*", "list"), 1);
 	assertEqual(count("v2/data/*", "list", 'path "v2/metadata/*" {}'), 0);
 	assertEqual(count("a", "read", '# path "v2/a" {}'), 0);
-}
-
-export function aDenyWithoutItsPrefixIsAnErrorUnlessTheRightPathIsDeniedToo(assertEqual) {
-	const findTone = (...deniedPaths) => {
-		const denials = deniedPaths.map((path) => `path "${path}" { capabilities = ["deny"] }\n`).join("");
-		return checkRules(`${denials}path "v2/data/*" { capabilities = ["read"] }`, MOUNTS)[0].tone;
-	};
-	for (const other of ["v2/metadata/a/*", "v2/data/a/b", "v2/*", "v2/+/a/*", "v2/data/(.)/*"])
-		assertEqual([other, findTone("v2/a/*", other)], [other, "danger"]);
-	for (const other of ["v2/data/a/*", "v2/data/a*", "v2/data/*"])
-		assertEqual([other, findTone("v2/a/*", other)], [other, "warning"]);
-	assertEqual([findTone("v2/a/b", "v2/data/+/b"), findTone("v2/a/", "v2/+/a/*")], ["warning", "warning"]);
-	assertEqual(checkRules('path "v2/a" { capabilities = ["read"] }', MOUNTS)[0].tone, "warning");
 }
 
 export function builtRulesFollowTheMountsVersion(assertEqual) {

@@ -100,6 +100,11 @@ class MountTable:
         """Return the mount at exactly this path, or None."""
         return self.all().get(path)
 
+    def list_kv_v2_paths(self) -> set[str]:
+        """Return the paths of the KV version 2 mounts."""
+        mounts = (mount for mount in self.all().values() if mount.type == "kv" and not mount.is_external)
+        return {mount.path for mount in mounts if (mount.options or {}).get("version") == "2"}
+
     def get_by_accessor(self, accessor: str) -> Mount | None:
         """Return the mount with this accessor, or None."""
         self.all()

@@ -10,6 +10,9 @@ from strongroom_node.policy.patterns.matching import compute_priority, is_match
 KV_V2_PREFIXES: Final = ("config", "data", "delete", "destroy", "detailed-metadata", "metadata", "subkeys", "undelete")
 """The first segments of the routes of KV version 2. A test compares them with the engine's."""
 
+RESTRICTIONS_CHECKED_MAX: Final = 100
+"""Each misplaced restriction is compared with every rule, which would otherwise take quadratic time."""
+
 _CONSTRAINTS: Final = frozenset(
     {
         "allowed_parameters", "denied_parameters", "required_parameters", "min_wrapping_ttl", "max_wrapping_ttl",
@@ -31,21 +34,31 @@ def find_misplaced_rules(policy: str, mounts: Collection[str]) -> Iterator[Mispl
     `mounts` are the paths of the KV version 2 mounts.
     """
     restrictions = _parse_restrictions(policy)
+    checked_count = 0
     for path, names in restrictions.items():
         mount = next((path[: slash.end()] for slash in re.finditer("/", path) if path[: slash.end()] in mounts), "")
         key = path[len(mount) :]
         if not mount or _can_match_kv_v2(key):
             continue
         intended_path = f"{mount}{'metadata' if key.endswith('/') else 'data'}/{key}"
-        patterns = [pattern for pattern in restrictions if is_match(pattern, intended_path, intended_path.split("/"))]
-        applied_names = restrictions[max(patterns, key=compute_priority)] if patterns else set()
-        if names and ("deny" in applied_names or names <= applied_names):
+        checked_count += bool(names)
+        if checked_count > RESTRICTIONS_CHECKED_MAX:
+            return
+        if names and _is_restricted(restrictions, intended_path, names):
             continue
         message = (
             f'path "{path}" matches nothing: {mount} is a KV version 2 mount, which serves secrets under '
             f"{mount}data/ and listings under {mount}metadata/. Did you mean {intended_path}?"
         )
         yield MisplacedRule(message, loses_restriction=bool(names))
+
+
+def _is_restricted(restrictions: dict[str, set[str]], path: str, names: set[str]) -> bool:
+    """Return whether the rule that applies to a path denies it, or has these constraints."""
+    segments = path.split("/")
+    patterns = [pattern for pattern in restrictions if is_match(pattern, path, segments)]
+    applied_names = restrictions[max(patterns, key=compute_priority)] if patterns else set()
+    return "deny" in applied_names or names <= applied_names
 
 
 def _parse_restrictions(policy: str) -> dict[str, set[str]]:

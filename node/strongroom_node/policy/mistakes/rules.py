@@ -1,9 +1,11 @@
-"""The mistakes that a policy shows by itself."""
+"""List the mistakes for which a write rejects a policy."""
 
 import json
 import re
+from collections.abc import Collection
 from typing import Final
 
+from strongroom_node.policy.mistakes.kv_paths import find_misplaced_rules
 from strongroom_node.policy.rules import PathRule, Policy
 
 _FALSE_WILDCARD: Final = re.compile(r"\*(?!\Z)|(?<![^/._-])\+(?=[._-])|(?<=[._-])\+(?![^/])")
@@ -16,10 +18,13 @@ _EVENTS_PATH: Final = "sys/events/subscribe/"
 """Its requests have the event type's `*` in their path."""
 
 
-def list_policy_mistakes(policy: Policy) -> list[str]:
-    """Describe each invalid condition, and each restriction whose path has a `*` or `+` that is no wildcard."""
+def list_policy_mistakes(policy: Policy, kv_mounts: Collection[str]) -> list[str]:
+    """Describe each invalid condition, and each restriction whose path has a false wildcard or lacks `data/`."""
     ineffective_rules = (rule for rule in policy.rules if _is_restricting(rule) and _has_false_wildcard(rule.path))
-    return [*policy.invalid_conditions, *map(_describe_false_wildcard, ineffective_rules)]
+    mistakes = [*policy.invalid_conditions, *map(_describe_false_wildcard, ineffective_rules)]
+    if kv_mounts and any(map(_is_restricting, policy.rules)):
+        mistakes += [rule.message for rule in find_misplaced_rules(policy.text, kv_mounts) if rule.loses_restriction]
+    return mistakes
 
 
 def _has_false_wildcard(path: str) -> bool:

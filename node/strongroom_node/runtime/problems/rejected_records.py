@@ -9,7 +9,6 @@ from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.policy.acl_cache import Offload
-from strongroom_node.policy.mistakes.kv_paths import find_misplaced_rules
 from strongroom_node.policy.mistakes.rules import list_policy_mistakes
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.policy.password import PasswordPolicyInvalid, parse_password_policy
@@ -50,8 +49,7 @@ async def find_rejected_records(
 async def _iter_rejections(
     scope: Scope, table: MountTable, offload: Offload, selected_paths: set[str] | None
 ) -> AsyncIterator[tuple[str, str, str]]:
-    kv_mounts = {path for path, mount in table.all().items() if (mount.options or {}).get("version") == "2"}
-    async for record_path, error in _iter_policy_mistakes(scope, kv_mounts, offload, selected_paths):
+    async for record_path, error in _iter_policy_mistakes(scope, table.list_kv_v2_paths(), offload, selected_paths):
         yield "sys/", record_path, error
     async for mount in iter_time_sliced(list(table.all().values())):
         module = (auth_registry if mount.is_auth else engine_registry).BUILTIN.get(mount.type)
@@ -93,10 +91,9 @@ async def _iter_texts(scope: Scope, prefix: str, names: set[str] | None) -> Asyn
 
 def _list_mistakes(name: str, text: str, kv_mounts: set[str]) -> list[str]:
     try:
-        mistakes = list_policy_mistakes(parse_policy(name, text))
+        return list_policy_mistakes(parse_policy(name, text), kv_mounts)
     except PolicyInvalid as error:
         return [str(error)]
-    return mistakes + [rule.message for rule in find_misplaced_rules(text, kv_mounts) if rule.loses_restriction]
 
 
 def _find_password_mistake(text: str) -> str:

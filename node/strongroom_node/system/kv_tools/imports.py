@@ -101,7 +101,8 @@ async def read_fields(engine: "SystemEngine", request: Request) -> Response | No
 
 async def check_policy(engine: "SystemEngine", request: Request) -> None:
     """Raise BadRequest if a write of the ACL policy would be rejected for its text."""
-    await engine.components.policies.validate(request.fields["name"], request.get("policy", ""))
+    kv_mounts = engine.components.mounts.list_kv_v2_paths()
+    await engine.components.policies.validate(request.fields["name"], request.get("policy", ""), kv_mounts)
 
 
 async def import_secret(engine: "SystemEngine", request: Request) -> None:

@@ -25,11 +25,6 @@ export const Warnings = (warnings) =>
 /** Ask for confirmation, and save. Resolves to whether the policy was saved. */
 async function reviewAndSave({ name, before, text, signal }) {
 	const warnings = checkRules(text, catalog.mounts);
-	const lostDenial = warnings.find(({ tone }) => tone === "danger");
-	if (lostDenial)
-		throw new Error(
-			`The deny on line ${lostDenial.line} would not apply. Correct its path, or repeat it for the right path.`,
-		);
 	// The diff is against the current text, so a concurrent change is never overwritten unseen.
 	const current = before === null ? null : await readText(name);
 	if (before !== null || warnings.length) {

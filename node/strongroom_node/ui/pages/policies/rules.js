@@ -8,7 +8,7 @@ import { tokenize } from "../../highlight.js";
 
 export const CAPABILITIES = ["create", "read", "update", "patch", "delete", "list", "sudo", "deny"];
 export const KV_SECTIONS = ["data", "metadata", "delete", "undelete", "destroy", "subkeys"];
-const KV_ROOTS = [...KV_SECTIONS, "config", "detailed-metadata"];
+const KV_ROOTS = [...KV_SECTIONS, "config"];
 
 // Only the most specific rule applies, so each level names every section that can change a secret. Otherwise a folder
 // would inherit the rest from a wider rule. Unlike deny, an empty list lets another policy grant the same path.
@@ -59,34 +59,7 @@ export function scanRules(text) {
 function canMatch(relativePath, roots) {
 	const [first, ...rest] = relativePath.split("/");
 	if (!rest.length && first.endsWith("*")) return roots.some((root) => root.startsWith(first.slice(0, -1)));
-	if (first === "config" && rest.length) return false; // the only route without paths below it
 	return first === "+" || roots.includes(first) || first.includes("{{");
-}
-
-const isDenied = (path, rules) =>
-	rules.some((rule) => rule.path === path && rule.capabilities.some(({ name }) => name === "deny"));
-
-function isMatch(pattern, path) {
-	const toRegex = (segment) => (segment === "+" ? "[^/]*" : segment.replace(/\W/g, "\\$&"));
-	const source = pattern.replace(/\*$/, "").split("/").map(toRegex).join("/");
-	return new RegExp(`^${source}${pattern.endsWith("*") ? "" : "$"}`).test(path);
-}
-
-/** Order patterns as the server does, which applies only the last one that matches. */
-function comparePatterns(first, second) {
-	const rank = (path) => [`${path}*`.search(/[+*]/), +!path.endsWith("*"), -path.split("+").length, path.length];
-	const differences = rank(first).map((value, index) => value - rank(second)[index]);
-	return differences.find(Boolean) ?? 0;
-}
-
-/** Return whether a `deny` lacks `data/`, and no other rule denies its secrets. `policy write` rejects that too. */
-function isLostDenial({ path }, rules, mounts) {
-	const mount = findRuleMount(path, mounts);
-	if (!isVersioned(mount) || path === mount.path || !isDenied(path, rules)) return false;
-	const name = path.slice(mount.path.length);
-	const intendedPath = `${mount.path}${name.endsWith("/") ? "metadata" : "data"}/${name}`;
-	const patterns = rules.map((rule) => rule.path).filter((pattern) => isMatch(pattern, intendedPath));
-	return !canMatch(name, KV_ROOTS) && !isDenied(patterns.sort(comparePatterns).at(-1), rules);
 }
 
 function findMistake({ path, capabilities }, rules, mounts) {
@@ -104,7 +77,7 @@ function findMistake({ path, capabilities }, rules, mounts) {
 }
 
 /**
- * Describe the rules that the server accepts, but that do not do what they seem to. The tone `danger` prevents saving.
+ * Return warnings about rules that the server accepts, but that do not do what they seem to.
  * @param {string} text
  * @param {any[]} mounts
  * @returns {Problem[]}
@@ -112,13 +85,8 @@ function findMistake({ path, capabilities }, rules, mounts) {
 export function checkRules(text, mounts) {
 	const rules = scanRules(text);
 	return rules
-		.map((rule) => ({ rule, message: findMistake(rule, rules, mounts) }))
-		.filter(({ message }) => message)
-		.map(({ rule, message }) => ({
-			line: rule.line,
-			tone: isLostDenial(rule, rules, mounts) ? "danger" : "warning",
-			message,
-		}));
+		.map((rule) => ({ line: rule.line, tone: "warning", message: findMistake(rule, rules, mounts) }))
+		.filter(({ message }) => message);
 }
 
 /**
