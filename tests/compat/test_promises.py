@@ -30,6 +30,14 @@ def test_unpacked_postgresql_package_is_used_if_none_is_installed(monkeypatch, t
     assert (checker.postgresql_programs(), checker.postgresql) == (programs, promises.run_unpacked_postgresql)
 
 
+def test_only_the_changed_default_is_exempt():
+    checker = SimpleNamespace(compare=lambda before, after, _where: before == after)
+    promises.expect_changed_defaults(checker)
+    recorded = {"role": {"not_after_bound": "permit", "other": "permit"}}
+    assert checker.compare(recorded, {"role": {"not_after_bound": "max-ttl-limited", "other": "permit"}}, "")
+    assert not checker.compare(recorded, recorded, "")
+
+
 SURFACE_CHECKER = """
 import pathlib, sys
 print("surface", *sorted(pathlib.Path(word).parent.name for word in sys.argv if word.endswith(".json")))
@@ -37,6 +45,7 @@ sys.exit({status})
 """
 STORED_CHECKER = """
 def postgresql_programs(): return "installed"
+def compare(before, after, where): raise NotImplementedError
 def check(_command, folders): print("stored", *(folder.name for folder in folders)); return {status}
 """
 COMMITS = sorted([FIRST, RELEASE_COMMITS["0.6.0"], LATEST])
