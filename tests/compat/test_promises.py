@@ -45,7 +45,7 @@ sys.exit({status})
 """
 STORED_CHECKER = """
 def postgresql_programs(): return "installed"
-def compare(before, after, where): raise NotImplementedError
+def compare(before, after, where): return 0, 0
 def check(_command, folders): print("stored", *(folder.name for folder in folders)); return {status}
 """
 COMMITS = sorted([FIRST, RELEASE_COMMITS["0.6.0"], LATEST])
