@@ -1,5 +1,6 @@
 """A new node, from its initialization to a restored snapshot."""
 
+import functools
 from contextlib import ExitStack, closing
 
 import pytest
@@ -117,6 +118,15 @@ def test_recovery_keys_unseal_a_node_whose_seal_has_failed(start_node):
     tab.expect_text("This node is now unsealed")
 
 
+def cut_request(route, *, sends_keys):
+    if sends_keys and "keys" not in route.request.post_data_json:
+        route.fallback()
+        return
+    if not sends_keys:
+        route.fetch()
+    route.abort()
+
+
 def test_home_page_leads_to_the_first_recovery_keys(start_node):
     tab, cluster = start_node(STATIC_SEAL + INITIALIZE)
     node = cluster.leader()
@@ -128,7 +138,17 @@ def test_home_page_leads_to_the_first_recovery_keys(start_node):
     tab.fill("Key shares", "3")
     tab.fill("Threshold", "2")
     tab.check_accessibility()
-    tab.click("Create recovery keys")
+    tab.allow("Failed to load resource")
+    for sends_keys in (False, True):  # lose the response with the keys, and then the request that verifies them
+        tab.page.route("**/v1/sys/rotate/recovery/init", functools.partial(cut_request, sends_keys=sends_keys))
+        tab.click("Create recovery keys")
+        expect(tab.page.locator("form .notice.danger")).to_be_visible()
+        if sends_keys:
+            tab.expect_text("has not confirmed yet")
+        tab.page.unroute_all()
+        assert node.request("GET", "sys/seal-status").body["n"] == 0
+    tab.click("Activate the keys")
+    expect(tab.page.locator("main form")).to_have_count(0)
     shares = [download(tab, f"Download share {number}").read_text().strip() for number in (1, 2, 3)]
     assert not any(share in tab.page.content() for share in shares)
     tab.go("")

@@ -7,6 +7,8 @@ USAGE_ERROR: Final = 1
 SERVER_ERROR: Final = 2
 PENDING: Final = 2
 """The command only printed its plan because -yes is missing, or its request is waiting for approval."""
+OUTCOME_UNKNOWN: Final = 3
+"""A rekey may or may not have replaced the keys."""
 
 
 class CommandFailed(Exception):

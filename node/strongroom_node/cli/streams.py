@@ -1,7 +1,9 @@
 """The three standard streams, and prompts for hidden input."""
 
 import contextlib
+import io
 import os
+import stat
 import sys
 from collections.abc import Sequence
 from typing import BinaryIO, NamedTuple, TextIO
@@ -50,6 +52,29 @@ class Streams(NamedTuple):
             self.stdout.flush()
         except OSError as error:
             raise OutputFailed(error) from error
+
+    def sync(self) -> None:
+        """Flush standard output, and sync it if it is a file. Raises OutputFailed also if it is the null device."""
+        self.flush()
+        try:
+            descriptor = self.stdout.fileno()
+            status = os.fstat(descriptor)
+            if stat.S_ISREG(status.st_mode):
+                os.fsync(descriptor)
+        except io.UnsupportedOperation:  # a stream in memory
+            return
+        except OSError as error:
+            raise OutputFailed(error) from error
+        if sys.platform != "win32" and os.path.samestat(status, os.stat(os.devnull)):  # noqa: PTH116  -- pathlib costs 5 ms
+            raise OutputFailed(OSError(0, f"it is redirected to {os.devnull}"))
+
+    def print_last_line(self, text: str) -> None:
+        """Print a line whose loss must not change the exit code. If that fails, discard all further output."""
+        try:
+            self.print_line(text)
+            self.flush()
+        except OutputFailed:
+            os.dup2(os.open(os.devnull, os.O_WRONLY), self.stdout.fileno())
 
     def print_table(self, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
         """Print a table, adapting its layout if the terminal is too narrow."""

@@ -61,6 +61,16 @@ REKEY_BATCH_TOKENS: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
+REKEY_VERIFICATION: Final = Difference(
+    request="`operator rekey` with each server's own CLI",
+    strongroom="The new keys take effect [once they are printed](operations/key-rotation.md#rekey). With `-pgp-keys`,"
+    " `-backup` is the default",
+    vault="They take effect at once, even if the response is lost",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
 PGP_ALGORITHMS: Final = Difference(
     request="A PGP key with ElGamal, Brainpool, secp256k1, RSA or DSA below 2048 bits, or SHA-1 self-signatures",
     strongroom="Rejected, with the cause and a remedy",

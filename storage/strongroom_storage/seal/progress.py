@@ -112,6 +112,8 @@ class RekeyParameters:
     requires_verification: bool = False
     recovery_unseal: bool = False
     skip_seals: tuple[str, ...] = ()
+    is_verification_manual: bool = False
+    """Whether the new shares' holders verify them, rather than the client that receives them."""
 
 
 @dataclass(slots=True)

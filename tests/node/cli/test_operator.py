@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from support.fakes.vault import FakeVault
 
+from strongroom_node.cli.commands import new_keys
 from strongroom_node.cli.commands.generate_root import decode_token
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import OutputFailed, Streams
@@ -154,10 +155,11 @@ def test_key_status_and_rotate_print_the_key_term(strongroom, vault: FakeVault) 
 def test_rekey_prints_its_progress_and_the_new_keys(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "t": 2, "n": 3, "progress": 0, "required": 2}
     status |= {"pgp_fingerprints": None, "backup": False, "verification_required": False}
+    vault.add_response("GET", "sys/seal-status", {"recovery_seal": False})
     vault.add_response("PUT", "sys/rekey/init", status)
     vault.add_response("GET", "sys/rekey/init", status)
     outcome = strongroom("operator", "rekey", "-init", "-key-shares=3", "-key-threshold=2")
-    assert outcome.err.startswith("WARNING! If you lose the keys after they are returned, there is no recovery.\n")
+    assert outcome.err == ""
     assert outcome.out == (
         "Key                      Value\n"
         "---                      -----\n"
@@ -179,10 +181,103 @@ def test_rekey_prints_its_progress_and_the_new_keys(strongroom, vault: FakeVault
         "restarted, or stopped, you must supply at least 2 of these keys to unseal it\n"
         "before it can start servicing requests.\n"
     )
-    assert vault.requests[-1].json == {"key": "a2V5", "nonce": "n1"}
+    assert vault.requests[-1].json == {"key": "a2V5", "nonce": "n1", "auto_verify": True}
+
+
+@pytest.mark.parametrize(
+    ("flags", "is_auto_unseal", "enabled_fields"),
+    [
+        ("", False, {"require_verification", "auto_verify"}),
+        ("-target=recovery", True, {"require_verification", "auto_verify"}),
+        ("", True, set()),
+        ("-verify", False, {"require_verification"}),
+        ("-pgp-keys={}", False, {"backup"}),
+        ("-pgp-keys={} -backup=false -verify", False, {"require_verification"}),
+    ],
+)
+def test_rekey_requests_verification_or_a_backup(strongroom, vault, tmp_path, flags, is_auto_unseal, enabled_fields):
+    (tmp_path / "key").write_bytes(b"\x99\x01key")
+    vault.add_response("GET", "sys/seal-status", {"recovery_seal": is_auto_unseal})
+    strongroom("operator", "rekey", "-init", *flags.format(tmp_path / "key").split())
+    assert {name for name, value in vault.requests[-1].json.items() if value is True} == enabled_fields
+
+
+@pytest.mark.parametrize(("fields", "added"), [("pgp_keys=a", {"backup"}), ("require_verification=true", set())])
+def test_first_recovery_keys_that_the_command_must_not_verify(strongroom, vault, fields, added):
+    strongroom("write", "sys/rotate/recovery/init", fields)
+    assert {name for name, value in vault.requests[-1].json.items() if value is True} == added
+
+
+@pytest.mark.parametrize(("field", "code", "request_count"), [("keys_base64", 0, 2), ("nonce", 1, 1)])
+def test_first_recovery_keys_are_verified_only_if_the_field_has_them(strongroom, vault, field, code, request_count):
+    created = {"complete": True, "nonce": "n1", "keys_base64": ["qg=="], "verification_required": True}
+    vault.add_response("PUT", "sys/rotate/recovery/init", {"data": created})
+    vault.add_response("PUT", "sys/rotate/recovery/init", {"complete": True})
+    outcome = strongroom("write", f"-field={field}", "sys/rotate/recovery/init", "secret_shares=1")
+    assert (outcome.code, vault.paths().count("PUT sys/rotate/recovery/init")) == (code, request_count)
+
+
+def test_rekey_warns_if_the_server_does_not_record_the_verify_flag(strongroom, vault: FakeVault) -> None:
+    vault.add_response("PUT", "sys/rekey/init", {"started": True})
+    vault.add_response("PUT", "sys/rekey/init", {"started": True, "manual_verification": True})
+    assert ["-verify" in strongroom("operator", "rekey", "-init", "-verify").err for _ in range(2)] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("later_status", "http_status", "code", "ending"),
+    [
+        ({"nonce": "n1"}, 400, 2, "* failed\n"),
+        ({"nonce": "n1"}, 504, 3, "prints the new shares.\n"),
+        ({"nonce": ""}, 400, 3, "prints the new shares.\n"),
+        ({"nonce": "n2", "verification_nonce": "v1"}, 400, 3, "prints the new shares.\n"),
+        ({"nonce": "n1", "verification_nonce": "v1"}, 400, 2, '-cancel -nonce=n1", and start again.\n'),
+    ],
+)
+def test_failed_share_says_whether_keys_may_have_changed(strongroom, vault, later_status, http_status, code, ending):
+    vault.add_response("GET", "sys/rekey/init", {"nonce": "n1", "started": True, "backup": True})
+    vault.add_response("GET", "sys/rekey/init", later_status)
+    vault.add_response("PUT", "sys/rekey/update", {"errors": ["failed"]}, http_status)
+    outcome = strongroom("operator", "rekey", "-nonce=n1", "a2V5")
+    assert (outcome.code, outcome.err[-len(ending) :]) == (code, ending)
+
+
+@pytest.mark.parametrize(
+    ("statuses", "current_nonce", "code", "is_canceled"),
+    [([403], "n1", 2, True), ([403], "n2", 2, False), ([200], "n1", 2, True), ([502, 403], "n1", 3, False)],
+)
+def test_failed_verification_says_which_keys_are_valid(
+    strongroom, vault, monkeypatch, statuses, current_nonce, code, is_canceled
+):
+    monkeypatch.setattr(new_keys, "DELAY_SECONDS_MIN", 0)
+    for nonce in ("n1", current_nonce):
+        vault.add_response("GET", "sys/rekey/init", {"nonce": nonce, "started": True})
+    completed = {"complete": True, "nonce": "n1", "keys_base64": ["qg=="], "verification_required": True}
+    vault.add_response("PUT", "sys/rekey/update", completed)
+    for status in statuses:
+        vault.add_response("PUT", "sys/rekey/verify", {}, status)
+    outcome = strongroom("operator", "rekey", "-nonce=n1", "a2V5")
+    assert (outcome.code, "NOT in effect" in outcome.err) == (code, code == 2)
+    assert ("DELETE sys/rekey/init" in vault.paths()) == is_canceled
+
+
+def test_rekey_does_not_verify_encrypted_keys(strongroom, vault: FakeVault) -> None:
+    vault.add_response("GET", "sys/rekey/init", {"nonce": "n1", "started": True})
+    completed = {"complete": True, "keys_base64": ["qg=="], "verification_required": True, "pgp_fingerprints": ["f"]}
+    vault.add_response("PUT", "sys/rekey/update", completed)
+    assert "_not_ valid" in strongroom("operator", "rekey", "-nonce=n1", "a2V5").out
+
+
+@pytest.mark.parametrize(
+    ("was_initialized", "status", "is_explained"), [(False, 502, True), (False, 400, False), (True, 502, False)]
+)
+def test_init_explains_a_lost_response_only_for_a_new_server(strongroom, vault, was_initialized, status, is_explained):
+    vault.add_response("GET", "sys/seal-status", {"initialized": was_initialized})
+    vault.add_response("PUT", "sys/init", {"errors": ["failed"]}, status)
+    assert ("empty its storage" in strongroom("operator", "init").err) == is_explained
 
 
 def test_rekey_prints_the_servers_warnings(strongroom, vault: FakeVault) -> None:
+    vault.add_response("GET", "sys/seal-status", {})
     vault.add_response(
         "PUT", "sys/rekey/init", {"nonce": "n1", "started": True, "warnings": ["Links keep their keys."]}
     )
@@ -191,6 +286,7 @@ def test_rekey_prints_the_servers_warnings(strongroom, vault: FakeVault) -> None
 
 def test_rekey_with_auto_unseal_explains_that_no_unseal_keys_are_generated(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "t": 1, "n": 1, "progress": 0, "required": 1}
+    vault.add_response("GET", "sys/seal-status", {"recovery_seal": True})
     vault.add_response("PUT", "sys/rekey/init", status)
     vault.add_response("GET", "sys/rekey/init", status)
     vault.add_response("PUT", "sys/rekey/update", {"complete": True, "nonce": "n1", "keys": [], "keys_base64": []})
@@ -205,6 +301,7 @@ def test_rekey_with_auto_unseal_explains_that_no_unseal_keys_are_generated(stron
 def test_recovery_rekey_does_not_describe_the_keys_as_unseal_keys(strongroom, vault: FakeVault) -> None:
     vault.add_response("GET", "sys/rekey-recovery-key/init", {"nonce": "n1", "started": True, "t": 2, "n": 3})
     completed = {"complete": True, "nonce": "n1", "keys_base64": ["qg=="], "verification_required": True}
+    vault.add_response("PUT", "sys/rekey-recovery-key/verify", {"complete": True})
     for body in (completed, {**completed, "verification_required": False}):
         vault.add_response("PUT", "sys/rekey-recovery-key/update", body)
     for _ in range(2):

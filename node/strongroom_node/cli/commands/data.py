@@ -59,6 +59,10 @@ def _send_data(context: Context, method: str) -> int:
     if not any(context.arguments[1:]) and not context.flags.get_bool("force"):
         raise UsageFailed("Must supply data or use -force")
     data = _parse_fields(context, path)
+    if (method, path) == ("PUT", "sys/rotate/recovery/init"):
+        from strongroom_node.cli.commands.new_keys import write_recovery_keys
+
+        return write_recovery_keys(context, path, data)
     body = data if len(context.arguments) > 1 else None
     if method == "PATCH":
         body = data

@@ -33,6 +33,10 @@ RECOVERY_KEYS_NOTICE: Final = (
     "Recovery key initialized with {shares} key shares and a key threshold of {threshold}. Please securely "
     "distribute the key shares printed above."
 )
+LOST_KEYS_NOTICE: Final = (
+    'If "{program} status" shows the server as initialized, the response with its keys may have been lost. Unless '
+    "another operator initialized it, or it joined a cluster, it has no data: empty its storage, and start again."
+)
 NO_ROOT_TOKEN_MESSAGE: Final = (
     "Error initializing: the server created its keys but no root token. Keep any keys printed above; "
     '"{program} operator generate-root" needs them.'
@@ -45,7 +49,12 @@ def _run_init(context: Context) -> int:
     seal_status = context.call("", "GET", "sys/seal-status", ignore_dry_run=True).data()
     is_auto_unseal = bool(seal_status.get("recovery_seal"))
     body = build_init_body(context, is_auto_unseal=is_auto_unseal)
-    response = context.call("Error initializing", "PUT", "sys/init", body).data()
+    try:
+        response = context.call("Error initializing", "PUT", "sys/init", body).data()
+    except CommandFailed as error:
+        if seal_status.get("initialized") or (400 <= error.status < 500 and "already initialized" not in str(error)):
+            raise
+        raise CommandFailed(f"{error}\n\n{LOST_KEYS_NOTICE.format(program=context.program)}") from error
     result = _build_result(response, body, is_auto_unseal=is_auto_unseal)
     code = print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, result))
     print_warnings(context, _coerce_strings(response.get("warnings")))

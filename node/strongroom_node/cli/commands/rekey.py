@@ -1,13 +1,15 @@
 """`operator rekey`: generate new unseal or recovery keys with a threshold of the current ones."""
 
+import contextlib
 from typing import Any, Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.key_shares import resolve_key_share
+from strongroom_node.cli.commands.new_keys import hide_verification, needs_verification, print_and_verify_keys
 from strongroom_node.cli.commands.pgp_keys import read_keys
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK, UsageFailed
+from strongroom_node.cli.errors import OK, OUTCOME_UNKNOWN, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.formats.table import format_key_value_table
@@ -16,18 +18,6 @@ from strongroom_node.cli.streams import StdinNotTerminal
 
 _COMMON_SECTION: Final = "Common Options"
 _BACKUP_SECTION: Final = "Backup Options"
-NO_PGP_KEYS_WARNING: Final = (
-    "WARNING! If you lose the keys after they are returned, there is no recovery. Consider canceling this operation "
-    "and re-initializing with the -pgp-keys flag to protect the returned unseal keys along with -backup to allow "
-    "recovery of the encrypted keys in case of emergency. You can delete the stored keys later using the "
-    "-backup-delete flag."
-)
-NO_BACKUP_WARNING: Final = (
-    "WARNING! You are using PGP keys for encrypted the resulting unseal keys, but you did not enable the option to "
-    "backup the keys to Vault's core. If you lose the encrypted keys after they are returned, you will not be able to "
-    "recover them. Consider canceling this operation and re-running with -backup to allow recovery of the encrypted "
-    "unseal keys in case of emergency. You can delete the stored keys later using the -backup-delete flag."
-)
 AUTO_UNSEAL_WARNING: Final = (
     "WARNING! This server uses auto-unseal, so no unseal keys are generated: only the root key is "
     "replaced. To generate new recovery keys, use -target=recovery."
@@ -53,6 +43,19 @@ KEEP_CURRENT_KEYS_NOTICE: Final = (
     "process or seal Vault before verification is complete the new shares will be discarded and the current shares "
     "will remain valid."
 )
+NO_MANUAL_VERIFICATION_WARNING: Final = (
+    "This server does not record -verify, so this CLI will verify the new keys itself once it has printed them."
+)
+KEYS_UNCHANGED_NOTICE: Final = (
+    'This command has not replaced the keys. If "{command} -status" shows a verification nonce, and no key holder has '
+    'received new keys, they never take effect: run "{command} -cancel -nonce={nonce}", and start again.'
+)
+KEYS_UNKNOWN_NOTICE: Final = (
+    'The rekey may have completed, unless "{command} -status" still shows it. If it has replaced the key shares, do '
+    "not restart or seal any node until you have the new ones, or have restored an earlier snapshot with -force."
+)
+RETRIEVE_BACKUP_NOTICE: Final = ' "{command} -backup-retrieve" prints the new shares.'
+VERIFYING_NOTICE: Final = "Verifying the new keys. Keep the current ones until that has succeeded."
 NO_TERMINAL_MESSAGE: Final = """An error occurred attempting to ask for the unseal key. The raw error message is
 shown below, but usually this is because you attempted to pipe a value into the
 command or you are executing outside of a terminal (tty). If you want to pipe
@@ -89,7 +92,8 @@ def _run_rekey(context: Context) -> int:
         response = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup_endpoint}")
         return print_secret(context, response.envelope())
     if flags.get_bool("cancel"):
-        context.call("Error canceling rekey", "DELETE", f"{base_path}/{step}")
+        nonce = flags.get_string("nonce")  # Vault requires it
+        context.call("Error canceling rekey", "DELETE", f"{base_path}/{step}", {"nonce": nonce} if nonce else None)
         context.streams.print_line("Success! Canceled rekeying (if it was started)")
         return OK
     if flags.get_bool("init"):
@@ -102,13 +106,18 @@ def _run_rekey(context: Context) -> int:
 def _start_rekey(context: Context, base_path: str) -> int:
     flags = context.flags
     pgp_keys = read_keys("pgp-keys", flags.get_list("pgp-keys"))
+    is_manual = flags.get_bool("verify")
+    is_automatic = not is_manual and not pgp_keys and _returns_keys(context)
     body: Body = {
         "secret_shares": flags.get_int("key-shares"),
         "secret_threshold": flags.get_int("key-threshold"),
         "pgp_keys": pgp_keys or None,
-        "backup": flags.get_bool("backup"),
-        "require_verification": flags.get_bool("verify"),
+        # This CLI cannot verify encrypted keys, so only their backup survives a lost response.
+        "backup": flags.get_bool("backup") if flags.is_provided("backup") else bool(pgp_keys),
+        "require_verification": is_manual or is_automatic,
     }
+    if is_automatic:
+        body["auto_verify"] = True
     if flags.is_provided("recovery-unseal"):
         body["recovery_unseal"] = flags.get_bool("recovery-unseal")
     if skip_seals := flags.get_list("skip-seals"):
@@ -116,15 +125,21 @@ def _start_rekey(context: Context, base_path: str) -> int:
     status = context.call("Error initializing rekey", "PUT", f"{base_path}/init", body).data()
     if body.get("recovery_unseal") and not status.get("recovery_unseal"):
         print_warnings(context, ["The active node does not support -recovery-unseal, so the new keys will not unseal."])
+    if is_manual and not pgp_keys and not status.get("manual_verification"):
+        print_warnings(context, [NO_MANUAL_VERIFICATION_WARNING])
     if context.format == "table":
         print_warnings(context, _coerce_strings(status.get("warnings")))
     if _parse_target(context) == "unseal" and status.get("n") == 1 != flags.get_int("key-shares"):
         context.streams.print_stderr(wrap_text(AUTO_UNSEAL_WARNING, 0) + "\n")
-    elif context.format == "table" and not pgp_keys:
-        context.streams.print_stderr(wrap_text(NO_PGP_KEYS_WARNING, 0) + "\n")
-    elif context.format == "table" and not flags.get_bool("backup"):
-        context.streams.print_stderr(wrap_text(NO_BACKUP_WARNING, 0) + "\n")
     return _print_status(context, status)
+
+
+def _returns_keys(context: Context) -> bool:
+    """Return whether the rekey generates key shares. With auto-unseal, one of the root key has none to verify."""
+    if _parse_target(context) == "recovery":
+        return True
+    response = context.call("Error checking seal status", "GET", "sys/seal-status", ignore_dry_run=True)
+    return not response.data().get("recovery_seal")
 
 
 def _submit_share(context: Context, base_path: str) -> int:
@@ -140,16 +155,45 @@ def _submit_share(context: Context, base_path: str) -> int:
             ),
         )
     nonce, key = _read_nonce_and_key(context, format_go_value(status.get("nonce", "")))
-    response = context.call(
-        "Error posting unseal key", "PUT", f"{base_path}/{submit_endpoint}", {"key": key, "nonce": nonce}
-    ).data()
+    body: Body = {"key": key, "nonce": nonce} | ({} if is_verification else {"auto_verify": True})
+    try:
+        response = context.call("Error posting unseal key", "PUT", f"{base_path}/{submit_endpoint}", body).data()
+    except CommandFailed as error:
+        if is_verification:
+            raise
+        raise _explain_failed_share(context, base_path, status, error) from error.__cause__
     if not response.get("complete"):
         current_status = context.call("Error getting rekey status", "GET", f"{base_path}/{status_endpoint}").data()
         return _print_status(context, current_status)
     if is_verification:
         context.streams.print_line("Success! Rekey verification completed; the new keys are now active.")
         return OK
-    return print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, status, response))
+    if not needs_verification(response):
+        return print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, status, response))
+    print_and_verify_keys(context, response, lambda: _print_unverified_keys(context, response), f"{base_path}/verify")
+    if context.format == "table":
+        context.streams.print_last_line("\n" + _format_notice(context, SUCCESS_MESSAGE, status))
+    return OK
+
+
+def _explain_failed_share(context: Context, base_path: str, status: Body, error: CommandFailed) -> CommandFailed:
+    """Add to an error which keys are valid. The server may have accepted the last share, and its response be lost."""
+    current_status: Body = {}
+    with contextlib.suppress(CommandFailed):
+        current_status = context.call("", "GET", f"{base_path}/init").data()
+    is_in_progress = current_status.get("nonce") == status.get("nonce")
+    is_verifying = is_in_progress and current_status.get("verification_nonce")
+    if is_in_progress and not is_verifying and 400 <= error.status < 500:
+        return error
+    if is_verifying or status.get("verification_required"):
+        notice = KEYS_UNCHANGED_NOTICE
+        code = error.code
+    else:
+        notice = KEYS_UNKNOWN_NOTICE + (RETRIEVE_BACKUP_NOTICE if status.get("backup") else "")
+        code = OUTCOME_UNKNOWN
+    target = " -target=recovery" if _parse_target(context) == "recovery" else ""
+    notice = notice.format(command=f"{context.program} operator rekey{target}", nonce=status.get("nonce"))
+    return CommandFailed(f"{error}\n\n{notice}", code)
 
 
 def _read_nonce_and_key(context: Context, current_nonce: str) -> tuple[str, str]:
@@ -203,31 +247,42 @@ def _print_status(context: Context, status: Body) -> int:
 def _print_keys(context: Context, status: Body, response: Body) -> int:
     if context.format != "table":
         return print_value(context, response)
-    keys = _coerce_strings(response.get("keys_base64"))
+    _print_key_lines(context, response)
+    if not response.get("keys_base64"):
+        context.streams.print_line("\n" + SUCCESS_WITHOUT_SHARES_MESSAGE)
+    elif response.get("verification_required"):
+        context.streams.print_line("\n" + _format_notice(context, UNVERIFIED_KEYS_NOTICE, status))
+        key_purpose = "unseal" if _parse_target(context) == "unseal" else "perform operations on"
+        context.streams.print_line("\n" + wrap_text(KEEP_CURRENT_KEYS_NOTICE.format(purpose=key_purpose), 0))
+        context.streams.print_line(f"\nVerification nonce: {format_go_value(response.get('verification_nonce', ''))}")
+    else:
+        context.streams.print_line("\n" + _format_notice(context, SUCCESS_MESSAGE, status))
+    return OK
+
+
+def _print_unverified_keys(context: Context, response: Body) -> None:
+    if context.format != "table":
+        print_value(context, hide_verification(response))
+        return
+    _print_key_lines(context, response)
+    context.streams.print_line("\n" + VERIFYING_NOTICE)
+
+
+def _print_key_lines(context: Context, response: Body) -> None:
     fingerprints = _coerce_strings(response.get("pgp_fingerprints"))
     context.streams.print_line()
-    for index, key in enumerate(keys):
+    for index, key in enumerate(_coerce_strings(response.get("keys_base64"))):
         label = f" fingerprint: {fingerprints[index]}; value" if index < len(fingerprints) else ""
         context.streams.print_line(f"Key {index + 1}{label}: {key}")
     context.streams.print_line(f"\nOperation nonce: {format_go_value(response.get('nonce', ''))}")
-    if not keys:
-        context.streams.print_line("\n" + SUCCESS_WITHOUT_SHARES_MESSAGE)
-        return OK
+
+
+def _format_notice(context: Context, template: str, status: Body) -> str:
     kind = _parse_target(context)
-    counts = {
-        "shares": format_go_value(status.get("n", 0)),
-        "threshold": format_go_value(status.get("t", 0)),
-        "kind": kind,
-    }
-    unseal_note = UNSEAL_THRESHOLD_NOTICE if kind == "unseal" else ""
-    if response.get("verification_required"):
-        context.streams.print_line("\n" + wrap_text((UNVERIFIED_KEYS_NOTICE + unseal_note).format(**counts), 0))
-        key_purpose = "unseal" if kind == "unseal" else "perform operations on"
-        context.streams.print_line("\n" + wrap_text(KEEP_CURRENT_KEYS_NOTICE.format(purpose=key_purpose), 0))
-        context.streams.print_line(f"\nVerification nonce: {format_go_value(response.get('verification_nonce', ''))}")
-        return OK
-    context.streams.print_line("\n" + wrap_text((SUCCESS_MESSAGE + unseal_note).format(**counts), 0))
-    return OK
+    text = (template + (UNSEAL_THRESHOLD_NOTICE if kind == "unseal" else "")).format(
+        shares=format_go_value(status.get("n", 0)), threshold=format_go_value(status.get("t", 0)), kind=kind
+    )
+    return wrap_text(text, 0)
 
 
 def _coerce_strings(value: Any) -> list[str]:
@@ -236,7 +291,9 @@ def _coerce_strings(value: Any) -> list[str]:
 
 REKEY: Final = Command(
     "[options] [KEY]",
-    """Generates new unseal keys once a threshold of the current ones has been submitted.
+    """Generates new unseal keys once a threshold of the current ones has been submitted. The last key
+holder's command prints them, and only then puts them into effect. If it exits with 1 or 2, the current keys remain
+valid; with 3, keep both sets.
 
     $ vault operator rekey -init -key-shares=5 -key-threshold=3
     $ vault operator rekey""",
@@ -290,13 +347,13 @@ REKEY: Final = Command(
         ),
         Flag(
             "verify",
-            "Require verification of the new keys (with -init), or submit a key for verification.",
+            "Let the new keys wait until their holders have submitted them (with -init), or submit one of them.",
             kind="bool",
             section=_COMMON_SECTION,
         ),
         Flag(
             "backup",
-            "Store an encrypted backup of the keys on the server; requires -pgp-keys.",
+            "Store the keys that -pgp-keys has encrypted on the server. This is the default with -pgp-keys.",
             kind="bool",
             section=_BACKUP_SECTION,
         ),

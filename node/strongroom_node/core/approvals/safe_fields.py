@@ -191,16 +191,16 @@ _NAMES_BY_TYPE: Final = {
         absolute_rate_limit_exempt_paths accessor after algorithm allow_credentials allowed_headers
         allowed_ipv4_addresses allowed_ipv6_addresses allowed_namespaces allowed_origins allowed_ports
         allowed_response_headers archive_interval archive_log audit_non_hmac_request_keys audit_non_hmac_response_keys
-        aws_s3_bucket aws_s3_disable_tls aws_s3_enable_kms aws_s3_endpoint aws_s3_force_path_style aws_s3_kms_key
-        aws_s3_region aws_s3_server_side_encryption azure_account_name azure_auth_mode azure_blob_environment
-        azure_client_id azure_container_name azure_endpoint backup batched block_interval bytes ca_cert ca_file ca_path
-        caller cas_required check cleanup_dead_servers client_id cloud command config.allowed_response_headers
-        config.audit_non_hmac_request_keys config.audit_non_hmac_response_keys config.default_lease_ttl
-        config.listing_visibility config.max_lease_ttl config.passthrough_request_headers config.plugin_name
-        config.plugin_version config.token_type copy daily days dead_server_last_contact_threshold debug
-        default_lease_ttl description device disable_strict_networking disable_upgrade_migration disabled dry_run enable
-        enable_rate_limit_audit_logging enable_rate_limit_response_headers enabled encoding entropy_source event_types
-        expiration external_entropy_access file_prefix filter force force_delete format from global_kms_key
+        auto_verify aws_s3_bucket aws_s3_disable_tls aws_s3_enable_kms aws_s3_endpoint aws_s3_force_path_style
+        aws_s3_kms_key aws_s3_region aws_s3_server_side_encryption azure_account_name azure_auth_mode
+        azure_blob_environment azure_client_id azure_container_name azure_endpoint backup batched block_interval bytes
+        ca_cert ca_file ca_path caller cas_required check cleanup_dead_servers client_id cloud command
+        config.allowed_response_headers config.audit_non_hmac_request_keys config.audit_non_hmac_response_keys
+        config.default_lease_ttl config.listing_visibility config.max_lease_ttl config.passthrough_request_headers
+        config.plugin_name config.plugin_version config.token_type copy daily days dead_server_last_contact_threshold
+        debug default_lease_ttl description device disable_strict_networking disable_upgrade_migration disabled dry_run
+        enable enable_rate_limit_audit_logging enable_rate_limit_response_headers enabled encoding entropy_source
+        event_types expiration external_entropy_access file_prefix filter force force_delete format from global_kms_key
         google_disable_tls google_endpoint google_gcs_bucket granularity group_by hmac id include_child_namespaces
         increment inheritable interval json keep_log_bytes keep_tokens key_vault_uri kind last_contact_threshold
         leader_changes lease_id level limit listing_visibility local local_max_space log_format log_level

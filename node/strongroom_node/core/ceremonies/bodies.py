@@ -47,6 +47,7 @@ class RekeyBody(msgspec.Struct):
     recovery_unseal: bool | None = None
     """None keeps the current setting, so that a client that does not know the field cannot turn it off."""
     skip_seals: list[str] = []
+    auto_verify: bool = False
 
 
 class ShareBody(msgspec.Struct):
@@ -58,6 +59,13 @@ class ShareBody(msgspec.Struct):
     def __repr__(self) -> str:
         """Omit the key share."""
         return "<ShareBody>"
+
+
+class RekeyShareBody(ShareBody):
+    """The body of a rekey's `update` or `verify`."""
+
+    auto_verify: bool = False
+    keys: list[str] = []
 
 
 class GenerateRootBody(msgspec.Struct):

@@ -11,6 +11,7 @@ from strongroom_node.core.ceremonies.bodies import (
     GenerateRootBody,
     InitBody,
     RekeyBody,
+    RekeyShareBody,
     ShareBody,
     UnsealBody,
     parse_body,
@@ -96,7 +97,10 @@ async def _handle_rekey_init(rekey: Rekey, request: CeremonyRequest) -> Ceremony
 
 
 async def _handle_rekey_update(rekey: Rekey, request: CeremonyRequest) -> CeremonyResponse:
-    return await rekey.submit_share(*_parse_share(request.body), is_authorized=request.is_authorized)
+    body = parse_body(RekeyShareBody, request.body)
+    return await rekey.submit_share(
+        *_decode_share(body), is_authorized=request.is_authorized, auto_verify=body.auto_verify
+    )
 
 
 async def _handle_rekey_verify(rekey: Rekey, request: CeremonyRequest) -> CeremonyResponse:
@@ -104,9 +108,10 @@ async def _handle_rekey_verify(rekey: Rekey, request: CeremonyRequest) -> Ceremo
         case "GET":
             return rekey.get_verification_status()
         case "POST":
-            return await rekey.submit_verification_share(
-                *_parse_share(request.body), is_authorized=request.is_authorized
-            )
+            body = parse_body(RekeyShareBody, request.body)
+            if body.keys:
+                return await rekey.verify_shares(body.keys)
+            return await rekey.submit_verification_share(*_decode_share(body), is_authorized=request.is_authorized)
         case "DELETE":
             return await rekey.restart_verification(is_authorized=request.is_authorized)
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
@@ -127,11 +132,11 @@ async def handle_generate_token_attempt(ceremony: GenerateRoot, request: Ceremon
 
 async def handle_generate_token_update(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
     """Submit a key share for the generation of a root token or a DR operation token."""
-    return await ceremony.submit_share(*_parse_share(request.body), is_authorized=request.is_authorized)
+    body = parse_body(ShareBody, request.body)
+    return await ceremony.submit_share(*_decode_share(body), is_authorized=request.is_authorized)
 
 
-def _parse_share(body: object) -> tuple[bytes, str]:
-    share_body = parse_body(ShareBody, body)
+def _decode_share(share_body: ShareBody) -> tuple[bytes, str]:
     if not share_body.key:
         raise BadRequest("'key' must be specified in request body as JSON")
     with translate_errors():

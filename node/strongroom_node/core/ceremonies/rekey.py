@@ -14,12 +14,24 @@ from strongroom_node.core.ceremonies.stored_keys import NO_KEY_SHARES
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_storage import codec
 from strongroom_storage.crypto.entropy import random_uuid
-from strongroom_storage.seal.errors import CeremonyRejected, ShareConfigInvalid, ShareInvalid
+from strongroom_storage.seal.errors import CeremonyRejected, ShareConfigInvalid, ShareInvalid, UnwrapFailed
 from strongroom_storage.seal.progress import RekeyParameters, RekeyProgress, RootGeneration, group_by_fingerprint
-from strongroom_storage.seal.shares import ShareConfig, check_share_length_bounds, combine_shares, split_key
+from strongroom_storage.seal.shares import (
+    ShareConfig,
+    check_share_length_bounds,
+    combine_shares,
+    decode_share,
+    split_key,
+)
 
 BACKUP_PREFIX: Final = "core/backup/"
 """PGP-encrypted shares, stored behind the barrier in case the response of a rekey is lost."""
+
+_NOT_IN_EFFECT_MESSAGE: Final = (
+    "these keys are not in effect, and no rekey awaits them: it was canceled, the active node has changed, or they are"
+    " too few"
+)
+"""The CLI and the UI match the first six words."""
 
 
 OnRootKeyChange = Callable[[bytes], Awaitable[Mapping[str, bytes | None]]]
@@ -54,6 +66,14 @@ class Rekey:
             self._progress.wipe()
             self._progress = None
 
+    def discard_unverified_key(self) -> None:
+        """Drop a key that awaits verification. Call this when the node stops being active.
+
+        The next active node reports that key as void, so it must not take effect if this node is elected again.
+        """
+        if self._progress is not None and self._progress.is_verifying:
+            self.reset()
+
     def get_status(self) -> dict[str, Any]:
         """Return the progress of the rekey. Raises Sealed."""
         self._require_unsealed()
@@ -72,7 +92,7 @@ class Rekey:
         }
         if progress is not None and progress.is_verifying:
             status["verification_nonce"] = progress.verification_nonce
-        return status | _build_seal_fields(parameters)
+        return status | _build_added_fields(parameters)
 
     async def start(self, body: RekeyBody, *, is_authorized: bool = False) -> dict[str, Any]:
         """Start a rekey and return its status with the nonce. Raises BadRequest, also if one is in progress.
@@ -112,10 +132,12 @@ class Rekey:
             self._require_unsealed()
             if not self.lacks_recovery_keys:
                 raise BadRequest("recovery keys already exist")
+            if self._progress is not None and not self._progress.parameters.is_verification_manual:
+                self.reset()  # its client has not verified the keys, as after a lost response
             progress = RekeyProgress(parameters, random_uuid(), requires_token=True)
             await self._start_rekey(progress)
             try:
-                response = await self._generate_new_key(progress)
+                response = await self._generate_new_key(progress, auto_verify=body.auto_verify)
             except BaseException:
                 self.reset()
                 raise
@@ -132,14 +154,18 @@ class Rekey:
         self._require_unsealed()
         await self._key_store.run_exclusive(lambda: self._cancel_rekey(is_authorized=is_authorized))
 
-    async def submit_share(self, share: bytes, nonce: str, *, is_authorized: bool = False) -> dict[str, Any]:
+    async def submit_share(
+        self, share: bytes, nonce: str, *, is_authorized: bool = False, auto_verify: bool = False
+    ) -> dict[str, Any]:
         """Submit one old share. The last one generates the new key and returns its shares.
+
+        With `auto_verify`, unencrypted shares await verification, even if the rekey was started without it.
 
         Raises BadRequest. After a wrong set of shares, collection restarts. If the wrong set also had shares from
         unauthenticated callers, the shares that were submitted with a token are kept, because they may be correct.
         """
         return await self._key_store.run_exclusive(
-            lambda: self._submit_share(share, nonce, is_authorized=is_authorized)
+            lambda: self._submit_share(share, nonce, is_authorized=is_authorized, auto_verify=auto_verify)
         )
 
     async def submit_verification_share(
@@ -153,6 +179,19 @@ class Rekey:
         return await self._key_store.run_exclusive(
             lambda: self._submit_verification_share(share, nonce, is_authorized=is_authorized)
         )
+
+    async def verify_shares(self, encoded_shares: Sequence[str]) -> dict[str, Any]:
+        """Put the new key into effect with all its shares at once. Raises BadRequest unless it is then in effect.
+
+        This can be repeated, also on the next active node, so a client whose response was lost learns the outcome.
+        """
+        with translate_errors():
+            shares = [decode_share(share) for share in encoded_shares]
+            for share in shares:
+                check_share_length_bounds(share)
+            key = combine_shares(shares, len(shares))
+        await self._key_store.run_exclusive(lambda: self._verify_key(key))
+        return {"complete": True}
 
     def get_verification_status(self) -> dict[str, Any]:
         """Return the progress of the verification. Raises BadRequest if no rekey is in progress."""
@@ -210,7 +249,9 @@ class Rekey:
         if self._progress is not None:
             self._progress.restart_verification(random_uuid())
 
-    async def _submit_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
+    async def _submit_share(
+        self, share: bytes, nonce: str, *, is_authorized: bool, auto_verify: bool
+    ) -> dict[str, Any]:
         self._require_unsealed()
         with translate_errors():
             check_share_length_bounds(share)
@@ -225,7 +266,7 @@ class Rekey:
         if shares is None:
             return self.get_status()
         await self._authenticate(shares, share_config.threshold)
-        return await self._generate_new_key(progress)
+        return await self._generate_new_key(progress, auto_verify=auto_verify)
 
     async def _submit_verification_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
         self._require_unsealed()
@@ -246,6 +287,18 @@ class Rekey:
         await self._commit_new_key(key, progress.parameters)
         self.reset()
         return {"nonce": nonce, "complete": True}
+
+    async def _verify_key(self, key: bytes) -> None:
+        self._require_unsealed()
+        if self._progress is not None and self._progress.matches(key):
+            await self._commit_new_key(key, self._progress.parameters)
+            self.reset()
+            return
+        with translate_errors():
+            try:
+                await self._key_store.authenticate_with_verifier(key)
+            except UnwrapFailed as error:
+                raise BadRequest(_NOT_IN_EFFECT_MESSAGE) from error
 
     async def _validate_request(self, body: RekeyBody) -> RekeyParameters:
         share_config = ShareConfig(body.secret_shares, body.secret_threshold)
@@ -276,6 +329,7 @@ class Rekey:
             body.require_verification,
             recovery_unseal,
             tuple(sorted(set(body.skip_seals))),
+            is_verification_manual=body.require_verification and not body.auto_verify,
         )
 
     async def _validate_seal_fields(self, body: RekeyBody) -> bool:
@@ -304,7 +358,7 @@ class Rekey:
         with translate_errors(f"{error_prefix}: "):
             await key_store.authenticate(key)
 
-    async def _generate_new_key(self, progress: RekeyProgress) -> dict[str, Any]:
+    async def _generate_new_key(self, progress: RekeyProgress, *, auto_verify: bool) -> dict[str, Any]:
         """Generate the new key after authentication, and either put it into effect or await its verification."""
         key_store, parameters = self._key_store, progress.parameters
         new_key = key_store.generate_key()
@@ -315,16 +369,17 @@ class Rekey:
             encrypted_shares = await encrypt_shares(shares, recipients)
         if parameters.has_backup:
             await self._store_backup(progress, encrypted_shares)
+        requires_verification = parameters.requires_verification or (auto_verify and returns_shares and not recipients)
         response = {
             "nonce": progress.nonce,
             "complete": True,
             **build_key_fields("keys", encrypted_shares),
             "pgp_fingerprints": list(parameters.pgp_fingerprints) or None,
             "backup": parameters.has_backup,
-            "verification_required": parameters.requires_verification,
-            **_build_seal_fields(parameters),
+            "verification_required": requires_verification,
+            **_build_added_fields(parameters),
         }
-        if parameters.requires_verification:
+        if requires_verification:
             progress.begin_verification(new_key, random_uuid())
             return response | {"verification_nonce": progress.verification_nonce}
         await self._commit_new_key(new_key, parameters)
@@ -373,9 +428,13 @@ class Rekey:
             self._key_store.barrier.require_unsealed()
 
 
-def _build_seal_fields(parameters: RekeyParameters) -> dict[str, Any]:
+def _build_added_fields(parameters: RekeyParameters) -> dict[str, Any]:
     """Return the status fields that show key holders what they approve beyond Vault's parameters."""
-    fields = {"recovery_unseal": parameters.recovery_unseal, "skip_seals": list(parameters.skip_seals)}
+    fields = {
+        "recovery_unseal": parameters.recovery_unseal,
+        "skip_seals": list(parameters.skip_seals),
+        "manual_verification": parameters.is_verification_manual,
+    }
     return {name: value for name, value in fields.items() if value}
 
 

@@ -30,6 +30,10 @@ SECRET_FIELDS: Final = frozenset(
 )
 """Fields that hold key shares or could reveal a root token. Audit records omit them, even as HMACs."""
 
+_AUTO_VERIFY_FIELD: Final = Bool(
+    "The client that receives unencrypted new shares verifies them, and they wait for that."
+)
+_KEYS_FIELD: Final = StringList("All new shares, to verify them in one request, which may be repeated.", secret=True)
 _REKEY_FIELDS: Final[dict[str, Field]] = {
     "secret_shares": Int("Number of shares to split the new key into.", required=True),
     "secret_threshold": Int("Number of shares required to reconstruct the key.", required=True),
@@ -38,6 +42,7 @@ _REKEY_FIELDS: Final[dict[str, Field]] = {
     "require_verification": Bool("Activate the new key only after a threshold of its shares has been submitted."),
     "recovery_unseal": Bool("For recovery keys: let the new ones unseal. By default the setting stays as it is."),
     "skip_seals": StringList("For the root key: names of seals that are unreachable, and are rewrapped on return."),
+    "auto_verify": _AUTO_VERIFY_FIELD,
 }
 GENERATE_ROOT_FIELDS: Final[dict[str, Field]] = {
     "otp": Text("One-time password that masks the token.", secret=True),
@@ -47,6 +52,12 @@ SHARE_FIELDS: Final[dict[str, Field]] = {
     "key": Text("One key share.", required=True, secret=True),
     "nonce": Text("Nonce of the attempt."),
 }
+_REKEY_STEP_FIELDS: Final[dict[str, dict[str, Field]]] = {
+    "init": _REKEY_FIELDS,
+    "update": SHARE_FIELDS | {"auto_verify": _AUTO_VERIFY_FIELD},
+    "verify": SHARE_FIELDS | {"keys": _KEYS_FIELD},
+}
+_RECOVERY_INIT_PATH: Final = "rotate/recovery/init"
 _OPERATIONS: Final = (
     Operation.READ,
     Operation.UPDATE,
@@ -110,7 +121,9 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         seal_manager = engine.core.seal_manager
         # Only the authenticated path creates the first recovery keys, because Vault's rekey clients do not expect keys
         # in the response to `init` and would discard them.
-        is_recovery_init = method == "POST" and request.relative == "rotate/recovery/init"
+        is_recovery_init = method == "POST" and request.relative == _RECOVERY_INIT_PATH
+        if is_recovery_init and request.fields.get("keys"):  # the token that created the keys may have only this path
+            return build_top_level_response(await seal_manager.rekey_recovery.verify_shares(request.fields["keys"]))
         if is_recovery_init and seal_manager.rekey_recovery.lacks_recovery_keys:
             await _require_sudo(engine, request)
             keys = await seal_manager.rekey_recovery.create_first_recovery_keys(parse_body(RekeyBody, body))
@@ -123,13 +136,19 @@ def _create_handler(endpoint: str, method: str) -> Handler:
     return handle
 
 
+def _select_fields(endpoint: str, pattern: str) -> dict[str, Field]:
+    step = endpoint.rpartition("/")[2]
+    if not endpoint.startswith("sys/rekey"):
+        return GENERATE_ROOT_FIELDS if step == "attempt" else SHARE_FIELDS
+    return _REKEY_STEP_FIELDS[step] | ({"keys": _KEYS_FIELD} if pattern == _RECOVERY_INIT_PATH else {})
+
+
 def _declare_path(
     endpoint: str, pattern: str, help_text: str, on_secondary: OnSecondary, *, is_unauthenticated: bool
 ) -> Path:
-    name = endpoint.rpartition("/")[2]
     return Path(
         pattern,
-        fields={"init": _REKEY_FIELDS, "attempt": GENERATE_ROOT_FIELDS}.get(name, SHARE_FIELDS),
+        fields=_select_fields(endpoint, pattern),
         read=_create_handler(endpoint, "GET"),
         update=_create_handler(endpoint, "POST"),
         patch=_create_handler(endpoint, "PATCH"),

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import contextlib
 
 import pytest
 from support.harness.ceremonies import forge_share
@@ -229,6 +230,46 @@ async def test_new_shares_are_encrypted_with_pgp_and_backed_up(unsealed, key_hol
     await unsealed.seal_manager.rekey.delete_backup()
     with pytest.raises(BadRequest, match="no backed-up keys found"):
         unsealed.seal_manager.rekey.read_backup()
+
+
+async def test_all_shares_are_verified_at_once_and_repeatedly(unsealed):
+    nonce = (await start_rekey(unsealed))["nonce"]
+    for key in unsealed.keys[:3]:
+        keys = (await unsealed.request("PUT", "rekey/update", {"key": key, "nonce": nonce, "auto_verify": True})).get(
+            "keys"
+        )
+    for wrong_keys in (keys[:1], [keys[0], forge_share(keys[0])]):
+        with pytest.raises(BadRequest, match="these keys are not in effect"):
+            await unsealed.request("PUT", "rekey/verify", {"keys": wrong_keys})
+    with pytest.raises(BadRequest, match="shorter than minimum"):
+        await unsealed.request("PUT", "rekey/verify", {"keys": ["qg=="]})
+    for valid_keys in (unsealed.keys, keys, keys):
+        assert await unsealed.request("PUT", "rekey/verify", {"keys": valid_keys}) == {"complete": True}
+    assert await unsealed.request("GET", "rekey/init") == {**IDLE, "required": 2}
+    with pytest.raises(BadRequest, match="these keys are not in effect"):
+        await unsealed.request("PUT", "rekey/verify", {"keys": unsealed.keys})
+
+
+async def test_step_down_discards_only_a_rekey_that_awaits_verification(unsealed):
+    rekey = unsealed.seal_manager.rekey
+    nonce = (await start_rekey(unsealed, require_verification=True))["nonce"]
+    rekey.discard_unverified_key()
+    await submit_shares(unsealed, nonce, *unsealed.keys[:3])
+    rekey.discard_unverified_key()
+    assert rekey.get_status() == IDLE
+
+
+@pytest.mark.parametrize("is_manual", [False, True])
+async def test_unverified_first_recovery_keys_are_replaced_unless_holders_verify_them(static_harness, is_manual):
+    await static_harness.init(0, 0)
+    rekey = static_harness.seal_manager.rekey_recovery
+    body = RekeyBody(1, 1, require_verification=is_manual, auto_verify=not is_manual)
+    responses = [await rekey.create_first_recovery_keys(body)]
+    with pytest.raises(BadRequest, match="already in progress") if is_manual else contextlib.nullcontext():
+        responses.append(await rekey.create_first_recovery_keys(body))
+    assert rekey.lacks_recovery_keys
+    await rekey.verify_shares(responses[-1]["keys"])
+    assert not rekey.lacks_recovery_keys
 
 
 async def test_ceremonies_are_rejected_while_sealed(harness):

@@ -11,6 +11,7 @@ import { refreshSeal, session } from "../../session.js";
 import { KeyRow, RecoveryUnsealField, SHARES_MAX } from "./key_shares.js";
 
 const PATH = "sys/rotate/recovery/init";
+const DISCARDED_ERROR = "these keys are not in effect";
 
 const lacksKeys = () => session.seal.recovery_seal && session.seal.n === 0;
 const buildBody = (state) => ({
@@ -22,10 +23,28 @@ const buildBody = (state) => ({
 async function createKeys(state, once) {
 	await refreshSeal();
 	if (!lacksKeys()) return; // another operator created them, and this request would start a rekey
-	const response = await write(PATH, buildBody(state));
-	state.keys = (response.data ?? response).keys_base64;
-	if (state.keys) once.hold("recovery keys", ...state.keys);
-	await refreshSeal().catch(() => {}); // a failure must not hide the keys
+	const response = await write(PATH, { ...buildBody(state), auto_verify: true });
+	const { keys_base64: keys, verification_required: isUnverified } = response.data ?? response;
+	Object.assign(state, { keys, isUnverified, downloaded: new Set() });
+	if (keys) once.hold("recovery keys", ...keys);
+	if (isUnverified) await verifyKeys(state, once);
+	else await refreshSeal().catch(() => {}); // a failure must not hide the keys
+}
+
+/** Put the keys into effect. The server waits for this, so that a lost response leaves no keys that nobody has. */
+async function verifyKeys(state, once) {
+	try {
+		await write(PATH, { keys: state.keys });
+		state.isUnverified = false;
+	} catch (error) {
+		if (error.message.includes(DISCARDED_ERROR)) {
+			state.keys = null;
+			once.release();
+		}
+		throw error;
+	} finally {
+		await refreshSeal().catch(() => {});
+	}
 }
 
 function Form(state, once) {
@@ -50,6 +69,11 @@ function Content(state, once) {
 		return [
 			Notice("warning", "The shares are shown only once. Give each to a different person, and delete the files here."),
 			Properties(state.keys.map((key, index) => KeyRow(`Share ${index + 1}`, key, state.downloaded))),
+			state.isUnverified &&
+				JobForm(
+					{ state, action: "Activate the keys", submit: () => verifyKeys(state, once) },
+					h("p", null, "The server has not confirmed yet that these keys are in effect."),
+				),
 		];
 	if (lacksKeys()) return Form(state, once);
 	if (!session.seal.recovery_seal) return h("p", null, "The Shamir seal has unseal keys instead of recovery keys.");
