@@ -222,6 +222,10 @@ groups:
         for: 3m
         labels: {severity: warning, origin: problems}
         annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomAuditBehind.md}
+      - alert: StrongroomAuditUndelivered
+        expr: vault_problems{code=~"audit_undelivered"} > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has audit records that no device has received", runbook: runbooks/StrongroomAuditUndelivered.md}
       - alert: StrongroomAuditRotationFailing
         expr: vault_audit_device_rotation_failing == 1
         for: 5m

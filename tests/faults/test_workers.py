@@ -5,6 +5,7 @@ import http.client
 import itertools
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -13,6 +14,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -20,7 +22,7 @@ from support.harness.audit import read_audit_entries
 from support.harness.clusters.cluster import Cluster, Node, running_cluster
 from support.harness.clusters.workers import is_process_running, workers, write_workers_only_command
 from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
-from support.servers.server import BINARY, ServerDidNotStart, clean_environment
+from support.servers.server import BINARY, ServerDidNotStart, clean_environment, free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -110,7 +112,7 @@ def assert_audited_once(cluster: Cluster, logs: list[Path], names: list[str]) ->
 
 
 def list_worker_spools(node: Node) -> list[Path]:
-    return [path for path in (node.data / "audit").iterdir() if path.is_dir()]
+    return [path for path in (node.data / "audit").glob("*.log") if path.is_dir()]
 
 
 def test_workers_start_under_load_take_over_connections_and_retire_without_a_failed_request(tmp_path: Path) -> None:
@@ -174,6 +176,30 @@ def test_records_of_killed_or_sealed_workers_are_delivered_also_after_a_restart_
         cluster.unseal(node)
         assert_audited_once(cluster, [log], [*names, "connected", "uncollected"])
         assert not list_worker_spools(node)
+
+
+def test_backlog_of_a_disabled_device_is_saved_by_standbys_workers_and_a_node_that_was_down(tmp_path: Path) -> None:
+    with running_cluster(tmp_path, 3, binary=write_workers_only_command(tmp_path)) as cluster:
+        cluster.patience = 180
+        options = {"address": f"127.0.0.1:{free_port()}", "skip_test": "true"}
+        cluster.root(cluster.leader(), "PUT", "sys/audit/siem", {"type": "socket", "options": options})
+        cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
+        standby, killed = cluster.standbys()
+        names = [
+            name for node in (cluster.leader(), standby, killed) for name in read_secrets(cluster, node, node.name)
+        ]
+        cluster.kill(killed)
+        variables = {"VAULT_ADDR": standby.address, "VAULT_TOKEN": cluster.token}
+        run = partial(subprocess.run, env=clean_environment(tmp_path, variables), capture_output=True, text=True)
+        (name,) = re.findall(
+            r"audit/undelivered/siem_[\w-]+\.log", "".join(run([BINARY, "audit", "disable", "siem"]).stderr.split())
+        )
+        cluster.start(killed)
+        files = [node.data / name for node in cluster]
+        assert_audited_once(cluster, files, names)
+        cluster.wait(
+            lambda: run([BINARY, "operator", "health", "-format=json"]).stdout.count(name) >= 6, "all are listed"
+        )
 
 
 def test_undelivered_records_survive_an_upgrade_and_a_rollback(tmp_path: Path) -> None:

@@ -38,6 +38,11 @@ class WorkerSpoolCollector:
         self._has_unknown_write = False
         self._final_tasks: set[asyncio.Task[None]] = set()
 
+    @property
+    def is_collecting_released(self) -> bool:
+        """Return whether the spool of an exited worker still has records to collect."""
+        return bool(self._final_tasks)
+
     def allocate_directory(self) -> Path:
         """Return the directory for a new worker's spool, which the worker creates when it first needs it."""
         return self._spool.directory / generate_spool_name()

@@ -7,8 +7,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from time import monotonic
-from typing import Final
+from typing import Final, NamedTuple
 
+import msgspec
 import structlog
 
 from strongroom_client.common.backoff import Backoff
@@ -19,6 +20,7 @@ from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool, SpoolPosition
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 _log = structlog.get_logger("audit")
 
@@ -47,6 +49,32 @@ LAG_THRESHOLD_SECONDS: Final = 10.0
 """How long a device may be behind the spool before it is reported as lagging."""
 
 _POSITION_FORMAT: Final = struct.Struct(">QQ")
+_POSITION_SUFFIX: Final = ".fed"
+
+
+class DeviceLabel(NamedTuple):
+    """What a node must still know of a device after it was disabled. A line of JSON follows the stored position."""
+
+    path: str = "device/"
+    prefix: str = ""
+
+
+def list_delivered_devices(spool: Spool) -> set[str]:
+    """Return the IDs of the devices that have a stored position. Raises OSError."""
+    return {path.stem for path in spool.directory.glob(f"*{_POSITION_SUFFIX}")}
+
+
+def read_label(spool: Spool, device_id: str) -> DeviceLabel:
+    """Return a device's stored label, or the default if an earlier release has stored its position."""
+    try:
+        line = _get_position_path(spool, device_id).read_bytes()[_POSITION_FORMAT.size :].partition(b"\n")[0]
+        return msgspec.json.decode(line, type=DeviceLabel)
+    except (OSError, *JSON_ERRORS):
+        return DeviceLabel()
+
+
+def _get_position_path(spool: Spool, device_id: str) -> Path:
+    return spool.directory / f"{device_id}{_POSITION_SUFFIX}"
 
 
 class DeliveryRateLimiter:
@@ -67,15 +95,20 @@ class DeviceDelivery:
     """The delivery task of one device. Its position is persisted in `<device>.fed` in the spool directory."""
 
     def __init__(
-        self, device: AuditDevice, create_sink: Callable[[], Sink], spool: Spool, on_delivered: Callable[[], None]
+        self,
+        device: AuditDevice,
+        create_sink: Callable[[], Sink],
+        spool: Spool,
+        on_delivered: Callable[[], None],
+        start: SpoolPosition | None = None,
     ) -> None:
-        """Load the device's position. Raises OSError.
+        """Load the device's position, which is `start` if none is stored. Raises OSError.
 
         `create_sink` runs on the event loop, at the first delivery and after `reopen`; it may raise BadRequest.
         `on_delivered` is called after each successful delivery.
         """
         self.path = device.path
-        self.position = SpoolPosition()
+        self.position = start or SpoolPosition()
         """The device has received every record before this position."""
         self.last_error = ""
         """Why the last delivery failed; empty if it succeeded."""
@@ -97,7 +130,7 @@ class DeviceDelivery:
         self._retry_seconds = 0.0
         self._rate_limiter = DeliveryRateLimiter()
         self._position_file = os.open(
-            spool.directory / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600
+            _get_position_path(spool, device.uuid), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600
         )
         stored_position = os.pread(self._position_file, _POSITION_FORMAT.size, 0)
         # A position beyond the end of the spool belongs to an earlier spool.
@@ -113,6 +146,16 @@ class DeviceDelivery:
     def is_lagging(self) -> bool:
         """Return whether the device has been behind for long enough to need an operator's attention."""
         return self.lag_seconds > LAG_THRESHOLD_SECONDS
+
+    @property
+    def is_failing(self) -> bool:
+        """Return whether the device rejects its records, or is lagging."""
+        return bool(self.last_error) or self.is_lagging
+
+    def store_label(self, device: AuditDevice) -> None:
+        """Store the device's path and prefix. Raises OSError."""
+        label = DeviceLabel(device.path, device.options.get("prefix", ""))
+        os.pwrite(self._position_file, msgspec.json.encode(label) + b"\n", _POSITION_FORMAT.size)
 
     def wake(self) -> None:
         """Signal that the spool has new records."""
@@ -160,7 +203,7 @@ class DeviceDelivery:
     def close(self, *, is_disabled: bool) -> None:
         """Close the sink once the delivery thread is idle. Call this when stopping `run`.
 
-        If the device was disabled (`is_disabled`), also delete the file that stores its position.
+        If the device was disabled and has no backlog (`is_disabled`), also delete the file that stores its position.
         """
         self._close_sink()
         self._executor.submit(self._close_position_file, is_disabled)
@@ -208,4 +251,4 @@ class DeviceDelivery:
     def _close_position_file(self, is_disabled: bool) -> None:
         os.close(self._position_file)
         if is_disabled:
-            (self._spool.directory / f"{self._device_id}.fed").unlink(missing_ok=True)
+            _get_position_path(self._spool, self._device_id).unlink(missing_ok=True)

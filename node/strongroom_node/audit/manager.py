@@ -10,6 +10,7 @@ import tempfile
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from time import monotonic
 from typing import Any, Final
@@ -19,6 +20,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_node.audit.anchors import AnchorStore, ReportedLink
+from strongroom_node.audit.backlog import BacklogSaver
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.collector import WorkerSpoolCollector
 from strongroom_node.audit.declared import DeclaredDevices, DeviceDeclaration
@@ -28,8 +30,8 @@ from strongroom_node.audit.devices.registry import create_device_sink, create_si
 from strongroom_node.audit.files.coverage import RecordStamp
 from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.sink import Sink, SinkFailed
-from strongroom_node.audit.spool import Spool
-from strongroom_node.audit.table import AuditDevice, DeviceTable, require_device_can_be_added
+from strongroom_node.audit.spool import Spool, SpoolPosition
+from strongroom_node.audit.table import DEVICES_MAX, AuditDevice, DeviceTable, require_device_can_be_added
 from strongroom_node.audit.writer import SpoolWriter
 from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.sdk.errors import BadRequest, RequestError
@@ -53,7 +55,7 @@ Records that are not anchored yet can be altered undetected.
 """
 
 FINAL_DELIVERY_SECONDS: Final = 1.0
-"""How long a disabled device still receives records: the delays of a collection and a delivery, with a margin."""
+"""How long a disabled device that works still gets new records: the delay of a worker's collection, with a margin."""
 
 STOP_TIMEOUT_SECONDS: Final = 2.0
 """Timeout for the final delivery at shutdown. Undelivered records stay in the spool."""
@@ -119,13 +121,18 @@ class AuditManager:
         )
         self.writer.on_failing.append(self._wake_idle_maintenance)
         self.worker_spools = WorkerSpoolCollector(self.spool, self.writer)
+        self.backlogs = BacklogSaver(self.spool, self._trim_spool)
         self.broker = AuditBroker(self.table, self.writer, headers, now, record_duration=record_duration)
         self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
         self._reconciled_devices: Mapping[str, AuditDevice] = {}
+        self._reconciled_end = SpoolPosition()
+        """A device that is enabled later has no records before this, so it need not read another's backlog."""
         self._devices_by_id: Mapping[str, AuditDevice] = {}
         """The enabled devices by ID, for delivery, which continues while the barrier is sealed."""
         self._final_deadlines: dict[str, float] = {}
-        """When the deliveries to disabled devices end, by device ID."""
+        """Until when disabled devices get new records, by device ID."""
+        self._final_ends: dict[str, SpoolPosition] = {}
+        """The end of the spool at each of those deadlines."""
         self._devices_changed = asyncio.Event()
         self._maintenance_task: asyncio.Task[None] | None = None
         self._pending_links: list[ReportedLink] = []
@@ -140,6 +147,7 @@ class AuditManager:
         if self.spool.directory.exists():
             self.spool.open()
             self.worker_spools.recover()
+            self.backlogs.recover()
 
     def start_delivery(self) -> None:
         """Start delivering to the enabled devices once the barrier is unsealed."""
@@ -172,6 +180,7 @@ class AuditManager:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        await self.backlogs.close()
         for delivery, _ in self._deliveries.values():
             delivery.close(is_disabled=False)
         self._deliveries.clear()
@@ -200,7 +209,7 @@ class AuditManager:
         _log.info("audit device enabled", device=device.path, type=device.type)
 
     async def disable(self, path: str) -> None:
-        """Disable a device on every node. Records that it does not accept within a second are dropped.
+        """Disable a device on every node. Each node saves the records that the device has not accepted.
 
         Raises BadRequest if this node's configuration declares the device.
         """
@@ -236,6 +245,7 @@ class AuditManager:
         """Wake each device's delivery task, because new records are durable."""
         for delivery, _ in self._deliveries.values():
             delivery.wake()
+        self.backlogs.wake()
         if self._is_maintenance_idle or (
             not self._barrier.is_sealed and self.table.all() is not self._reconciled_devices
         ):
@@ -276,6 +286,7 @@ class AuditManager:
         return (
             self.writer.is_failing
             or bool(self._final_deadlines)
+            or bool(self.backlogs.deliveries)
             or any(delivery.position < self.spool.end for delivery in self.deliveries)
             or (bool(self._pending_links) and self._pending_links != self._reported_links)
             or bool(self.declared.list_missing())
@@ -288,19 +299,23 @@ class AuditManager:
         self._final_deadlines = {
             uuid: self._final_deadlines.get(uuid, monotonic() + FINAL_DELIVERY_SECONDS) for uuid in disabled
         }
+        self._final_ends = {uuid: end for uuid, end in self._final_ends.items() if uuid in disabled}
         for uuid in disabled:
             if self._needs_final_delivery(uuid):
                 enabled[uuid] = self._devices_by_id[uuid]
                 continue
             delivery, task = self._deliveries.pop(uuid)
             task.cancel()
-            delivery.close(is_disabled=True)
-            self.spool.drop_chain(uuid)
+            if has_backlog := delivery.is_failing:
+                self.backlogs.add(uuid)
+            else:
+                self.spool.drop_chain(uuid)
+            delivery.close(is_disabled=not has_backlog)
             _log.info("audit device disabled", device=delivery.path, behind_seconds=round(delivery.lag_seconds))
         previous_devices, self._devices_by_id = self._devices_by_id, enabled
         for uuid, device in enabled.items():
             if uuid not in self._deliveries:
-                self._start_device_delivery(device)
+                self._start_device_delivery(device, self._reconciled_end)
                 continue
             delivery, task = self._deliveries[uuid]
             if device != previous_devices.get(uuid):
@@ -309,39 +324,53 @@ class AuditManager:
                 _log.error("audit delivery task failed", device=device.path, error=str(task.exception())[:200])
                 delivery.close(is_disabled=False)
                 self._start_device_delivery(device)
+        self.backlogs.reconcile(enabled.keys(), is_collecting=self.worker_spools.is_collecting_released)
         self._reconciled_devices = devices
+        self._reconciled_end = self.spool.end
         self._trim_spool()
 
     def _needs_final_delivery(self, uuid: str) -> bool:
         """Return whether a disabled device may lack records only because collections and deliveries are batched."""
         delivery, _ = self._deliveries[uuid]
-        is_accepting = not delivery.last_error and not self.spool.is_full
-        may_lack_records = delivery.position < self.spool.end or bool(self.spool.list_cursors())
-        return is_accepting and may_lack_records and monotonic() < self._final_deadlines[uuid]
+        if delivery.is_failing:
+            return False
+        if monotonic() < self._final_deadlines[uuid] or self.worker_spools.is_collecting_released:
+            return delivery.position < self.spool.end or bool(self.spool.list_cursors())
+        return delivery.position < self._final_ends.setdefault(uuid, self.spool.end)
 
-    def _start_device_delivery(self, device: AuditDevice) -> None:
+    def _start_device_delivery(self, device: AuditDevice, start: SpoolPosition | None = None) -> None:
         self.spool.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        delivery = DeviceDelivery(device, lambda: self._create_sink(device.uuid), self.spool, self._trim_spool)
+        delivery = DeviceDelivery(device, lambda: self._create_sink(device.uuid), self.spool, self._trim_spool, start)
         task = asyncio.get_running_loop().create_task(delivery.run(), name=f"audit device {device.path}")
         self._deliveries[device.uuid] = delivery, task
 
     def _create_sink(self, uuid: str) -> Sink:
         device, directories = self.restrictions.resolve_device(self._devices_by_id[uuid])
+        self._deliveries[uuid][0].store_label(device)
         return create_device_sink(device, directories)
 
     def _trim_spool(self) -> None:
-        """Delete the spool segments that every device has received."""
+        """Delete the spool segments that every device has received, and that no backlog needs."""
         if not self._barrier.is_sealed and self.table.all() is not self._reconciled_devices:
             return  # a newly enabled device may still need them
-        position = min((delivery.position for delivery, _ in self._deliveries.values()), default=self.spool.end)
+        if self.backlogs.has_pending:
+            return
+        backlogs = self.backlogs.deliveries.values()
+        positions = [each.position for uuid, (each, _) in self._deliveries.items() if uuid not in self._final_deadlines]
+        # A backlog that cannot be saved would let the spool grow without a limit.
+        positions += [each.position for each in backlogs if each.last_error and self.spool.is_oldest(each.position)]
+        self.spool.backlog_segment = min((each.segment for each in positions), default=self.spool.end.segment + 1)
         try:
-            self.spool.delete_before(position)
+            self.spool.delete_before(
+                min((each.position for each in (*self.deliveries, *backlogs)), default=self.spool.end)
+            )
         except OSError as error:
             _log.warning("cannot delete delivered audit records from the spool", reason=str(error)[:200])
 
     def _collect_latest_links(self) -> list[ReportedLink]:
         heads = self.spool.heads
         paths = {device.uuid: device.path for device in self.table.all().values()}
+        paths |= {uuid: delivery.path for uuid, delivery in islice(self.backlogs.deliveries.items(), DEVICES_MAX)}
         return [ReportedLink(head.id, paths[uuid], *head.link) for uuid, head in heads.items() if uuid in paths]
 
     async def _send_links(self) -> None:

@@ -129,6 +129,8 @@ class Spool:
         """The end of the last durable line."""
         self.is_full = False
         """Whether the backlog is too large to accept more records. `update_is_full` updates it."""
+        self.backlog_segment = 0
+        """Earlier segments are only being saved for a disabled device, and do not count towards `is_full`."""
         # O_DSYNC writes and syncs in one system call. With two calls, the thread would wait for the GIL in between.
         self._flags = _OPEN_FLAGS | (0 if volatile else os.O_DSYNC)
         self._segment_bytes = segment_bytes
@@ -196,8 +198,9 @@ class Spool:
             return sum(self._segment_sizes.values())
 
     def update_is_full(self) -> None:
-        """Update `is_full` from the size of the spool and the free space."""
-        size = self.size
+        """Update `is_full` from the size of the backlog and the free space."""
+        with self._sizes_lock:
+            size = sum(size for number, size in self._segment_sizes.items() if number >= self.backlog_segment)
         self.is_full = size > self._bytes_max or (
             size > _FREE_SPACE_CHECK_THRESHOLD_BYTES and free_bytes(self.directory) < FREE_BYTES_MIN
         )
@@ -346,6 +349,11 @@ class Spool:
         except FileNotFoundError:
             return b""
 
+    def is_oldest(self, position: SpoolPosition) -> bool:
+        """Return whether no segment before that of `position` is retained."""
+        with self._sizes_lock:
+            return position.segment <= min(self._segment_sizes, default=0)
+
     def delete_before(self, position: SpoolPosition) -> None:
         """Delete the segments before `position`, which every device has received. The latest segment is always kept.
 
@@ -356,7 +364,7 @@ class Spool:
             for number in sorted(numbers):
                 self._get_segment_path(number).unlink(missing_ok=True)
                 del self._segment_sizes[number]
-        if numbers:
+        if numbers or self.is_full:
             self.update_is_full()
 
     def _get_segment_path(self, number: int) -> Path:

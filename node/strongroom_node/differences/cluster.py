@@ -136,6 +136,15 @@ FAILED_AUDIT_DEVICE: Final = Difference(
     handback=Effect(Action.REPORT, "the target must be able to write to it, or it serves no request"),
     is_tested=False,
 )
+DISABLED_AUDIT_DEVICE: Final = Difference(
+    request="Disable an audit device while it fails, or while a node is down",
+    strongroom="200, with the [file for its undelivered records](operations/audit-logging.md#when-a-device-fails)",
+    vault="204",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
 READ_ONLY_DATABASE: Final = Difference(
     request="Read while the PostgreSQL or MySQL storage is read-only",
     strongroom="503, because [another server may be the primary](operations/database-storage.md#outages)",

@@ -27,7 +27,7 @@ WITHOUT_COMMAND = {
     *("disk_hung", "disk_full", "disk_low", "disk_filling", "node_slow", "node_lagging", "reads_failing"),
     *("forwarding_failing", "nodes_disconnected", "store_repaired", "connections_rejected"),
     # The repair is to another program, or to its files.
-    *("log_blocked", "audit_device_failing", "audit_rotation_failing"),
+    *("log_blocked", "audit_device_failing", "audit_rotation_failing", "audit_undelivered"),
     *("database_full", "database_split", "database_log_repaired", "database_entries_restored"),
     # It ends by itself.
     "site_unconfirmed",

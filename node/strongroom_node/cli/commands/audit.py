@@ -8,7 +8,7 @@ from strongroom_node.cli.data_input import parse_strings
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value
-from strongroom_node.cli.output import print_value
+from strongroom_node.cli.output import print_response_warnings, print_value
 from strongroom_node.cli.problem_lookup import look_up_problems
 
 DEVICE_KEYS: Final = ("type", "description", "options", "local", "path")
@@ -35,7 +35,7 @@ def _enable_device(context: Context) -> int:
 
 def _disable_device(context: Context) -> int:
     path = context.arguments[0].strip("/") + "/"
-    context.call("Error disabling audit device", "DELETE", f"sys/audit/{path}")
+    print_response_warnings(context, context.call("Error disabling audit device", "DELETE", f"sys/audit/{path}"))
     context.streams.print_line(f"Success! Disabled audit device (if it was enabled) at: {path}")
     return OK
 

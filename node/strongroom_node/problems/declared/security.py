@@ -35,6 +35,14 @@ AUDIT_DEVICE_FAILING: Final = ProblemType(
     ),
 )
 
+AUDIT_UNDELIVERED: Final = ProblemType(
+    "audit_undelivered",
+    "warning",
+    "A disabled audit device did not receive the records in {subject}",
+    "This file is their only copy. Once it has stopped growing, move it to your other audit logs.",
+    Alert("StrongroomAuditUndelivered", "{{ $labels.instance }} has audit records that no device has received"),
+)
+
 AUDIT_ROTATION_FAILING: Final = ProblemType(
     "audit_rotation_failing",
     "warning",

@@ -12,9 +12,11 @@ from typing import Final, NamedTuple
 from strongroom_cluster.disks.reserve import RESERVE_BYTES
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN
+from strongroom_node.audit.backlog import BACKLOG_DIRECTORY
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.files.names import parse_rotation_time, select_device_names, strip_compression_suffix
 from strongroom_node.audit.files.rotation import RotationPolicy
+from strongroom_node.audit.table import DEVICES_MAX
 from strongroom_node.problems.declared import nodes, security
 from strongroom_node.problems.problem import Problem, format_period, format_size
 from strongroom_node.problems.sampler import ThreadSampler
@@ -88,6 +90,33 @@ def _measure_log(target: _Target, sample: _DirectorySample) -> _DirectorySample:
     recent_seconds = time.time() - parse_rotation_time(names[-count])
     capacity_bytes = rotation.bytes_max * rotation.files_max
     return sample._replace(retention_seconds=forecast_retention_seconds(capacity_bytes, recent_bytes, recent_seconds))
+
+
+def _list_backlog_files(directory: Path) -> list[Path]:
+    with suppress(OSError):
+        return sorted(directory.glob("*.log"))[:DEVICES_MAX]
+    return []
+
+
+class AuditBacklogCheck:
+    """Finds the files with the undelivered records of disabled audit devices."""
+
+    def __init__(self, core: Core) -> None:
+        self._manager = core.audit_manager
+        self._sampler = ThreadSampler(_list_backlog_files)
+
+    async def sample(self) -> None:
+        """List the files."""
+        await self._sampler.sample({_STORAGE: self._manager.spool.directory / BACKLOG_DIRECTORY})
+
+    def check(self) -> Iterator[Problem]:
+        """Report each file until an operator moves it, and each that cannot be written."""
+        details = dict.fromkeys(self._sampler.results.get(_STORAGE, ()), "")
+        for delivery in self._manager.backlogs.deliveries.values():
+            if delivery.last_error and delivery.log_file:
+                details[delivery.log_file] = f"it is incomplete, and the spool has the rest: {delivery.last_error}"
+        for path, detail in details.items():
+            yield security.AUDIT_UNDELIVERED.report(detail, subject=str(path))
 
 
 class DiskChecks:

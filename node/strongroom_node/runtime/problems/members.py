@@ -18,6 +18,7 @@ from strongroom_cluster.tls.dial import dial_peer
 from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
 from strongroom_node.problems.declared import database, nodes
+from strongroom_node.problems.declared.security import AUDIT_DEVICE_FAILING
 from strongroom_node.problems.listing import decode_problems
 from strongroom_node.problems.monitor import CHECK_INTERVAL_SECONDS, SAMPLE_TIMEOUT_SECONDS
 from strongroom_node.problems.problem import Problem
@@ -61,6 +62,14 @@ def list_standby_problems(member: ClusterMember, active_since: float) -> list[Pr
             ]
         problems += [problem for problem in reported if problem.code != nodes.NODE_SLOW.code]  # see `MemberChecks`
     return problems
+
+
+def may_have_audit_backlog(member: ClusterMember, device_name: str) -> bool:
+    """Return whether a standby reports that an audit device is failing, or does not report at all."""
+    return None in _find_statuses(member).values() or any(
+        (problem.code, problem.subject) == (AUDIT_DEVICE_FAILING.code, device_name)
+        for problem in list_standby_problems(member, 0.0)
+    )
 
 
 class MemberChecks:

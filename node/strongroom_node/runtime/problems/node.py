@@ -126,7 +126,7 @@ def check_audit_devices(core: Core, find_file_error: Callable[[DeviceDelivery], 
         file_error = find_file_error(delivery)
         blocks_restart = bool(file_error) and core.audit_manager.declared.is_tested_at_start(delivery.path)
         report = partial(security.AUDIT_DEVICE_FAILING.report, subject=name, blocks_restart=blocks_restart)
-        if delivery.last_error or delivery.is_lagging:
+        if delivery.is_failing:
             reason = delivery.last_error or "it accepts records too slowly"
             reason = add_unit_hint(reason)
             yield report(reason, since=core.now() - delivery.lag_seconds)

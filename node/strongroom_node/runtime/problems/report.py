@@ -13,7 +13,7 @@ from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.problems import backups, node, services
-from strongroom_node.runtime.problems.disks import DiskChecks
+from strongroom_node.runtime.problems.disks import AuditBacklogCheck, DiskChecks
 from strongroom_node.runtime.problems.flood import FloodCheck
 from strongroom_node.runtime.problems.members import MemberChecks, list_standby_problems
 from strongroom_node.runtime.problems.rates import RateChecks
@@ -28,10 +28,12 @@ def register_checks(core: Core) -> None:
     core.store.conditions.add_detector(Condition.STORAGE_UNWRITABLE, disks.is_storage_unwritable)
     rates = RateChecks(core)
     flood = FloodCheck(core, is_overloaded=lambda: rates.is_overloaded)
-    core.node_problems.samplers += [disks.sample, flood.sample]
+    audit_backlogs = AuditBacklogCheck(core)
+    core.node_problems.samplers += [disks.sample, flood.sample, audit_backlogs.sample]
     core.node_problems.checks |= {
         "the node's conditions": partial(node.check_conditions, core),
         "the audit devices": partial(node.check_audit_devices, core, disks.find_file_error),
+        "the disabled audit devices": audit_backlogs.check,
         "the certificates": partial(node.check_certificates, core),
         "the latest reload": partial(node.check_reload, core),
         "the log": partial(node.check_log, core),

@@ -3,10 +3,13 @@
 from typing import TYPE_CHECKING, Any
 
 from strongroom_client.common.urls import is_https
+from strongroom_node.audit.backlog import build_backlog_path
 from strongroom_node.audit.devices.registry import COMMON_OPTIONS, OPTIONS
 from strongroom_node.audit.files.manifest import derive_public_key
 from strongroom_node.audit.files.rotation import ROTATION_OPTIONS
 from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create_device
+from strongroom_node.runtime.cluster.member import ClusterMember
+from strongroom_node.runtime.problems.members import may_have_audit_backlog
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
 from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
@@ -23,6 +26,11 @@ if TYPE_CHECKING:
 
 OPTIONS_MAX = 32
 OPTION_CHARACTERS_MAX = 4096
+
+_BACKLOG_WARNING = (
+    "The device may not have received all records. Each node that has any saves them in {file}, or at that place in its"
+    ' own storage directory; a node that is down does so when it returns. "operator health" lists these files.'
+)
 
 
 async def list_devices(engine: "SystemEngine", _request: Request) -> Response:
@@ -50,9 +58,23 @@ async def enable_device(engine: "SystemEngine", request: Request) -> None:
     await engine.core.audit_manager.enable(device)
 
 
-async def disable_device(engine: "SystemEngine", request: Request) -> None:
-    """Disable an audit device, even a failed one. An unknown path is not an error."""
-    await engine.core.audit_manager.disable(_parse_device_path(request))
+async def disable_device(engine: "SystemEngine", request: Request) -> Response | None:
+    """Disable an audit device, even a failed one. An unknown path is not an error.
+
+    If a node may have undelivered records, the response names the file in which it saves them.
+    """
+    path = _parse_device_path(request)
+    manager = engine.core.audit_manager
+    cluster = engine.core.cluster
+    device = manager.table.all().get(path)
+    may_have_backlog = any(delivery.path == path and delivery.is_failing for delivery in manager.deliveries) or (
+        isinstance(cluster, ClusterMember) and may_have_audit_backlog(cluster, path.removesuffix("/"))
+    )
+    await manager.disable(path)
+    if device is None or not may_have_backlog:
+        return None
+    file = build_backlog_path(manager.spool, device)
+    return Response(data={"undelivered_file": str(file)}, warnings=[_BACKLOG_WARNING.format(file=file)])
 
 
 async def hash_input(engine: "SystemEngine", request: Request) -> Response:

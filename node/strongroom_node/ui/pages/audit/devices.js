@@ -49,7 +49,8 @@ async function disableDevice(device, isLast) {
 	const name = getName(device);
 	const text = [
 		isLast && "This is the only device, so no request will be audited. ",
-		"Its undelivered records are lost, and you can no longer compute the hashes in its log.",
+		"You can no longer compute the hashes in its log. Each node saves its undelivered records in a file, ",
+		"which Home then lists as a problem.",
 	];
 	const run = () => remove(`${AUDIT_PATH}/${name}`);
 	if (!(await confirmAction({ title: `Disable ${name}?`, text, action: "Disable", name, run }))) return;
