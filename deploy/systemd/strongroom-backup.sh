@@ -12,7 +12,7 @@ set -eu
 umask 077
 
 folder=${BACKUP_FOLDER:-/var/lib/strongroom-backup}
-name=strongroom-$(date -u +%Y%m%dT%H%M%SZ).snap
+name=strongroom-$(date -u +%Y%m%dT%H%M%S.%NZ).snap
 
 ca=/etc/strongroom/ca.pem
 if [ -z "${VAULT_CACERT:-}${VAULT_CAPATH:-}" ] && [ -r $ca ]; then
@@ -22,7 +22,7 @@ fi
 
 # A retry overwrites the same day's incomplete backup. Otherwise a failing copy or verification would fill the disks.
 incomplete=$folder/.incomplete
-name=$(grep -sx "${name%T*}T[0-9]*Z.snap" "$incomplete" || echo "$name")
+name=$(grep -sx "${name%T*}T[0-9.]*Z.snap" "$incomplete" || echo "$name")
 
 # Use a pipe, because every user of this machine can read command arguments.
 VAULT_TOKEN=$(printf '{"role_id": "%s", "secret_id": "%s"}' \

@@ -151,6 +151,20 @@ def test_backup_script_saves_verifies_copies_and_timestamps_a_snapshot(tmp_path)
     assert secret not in done.stdout + done.stderr
 
 
+def test_backups_of_one_second_get_their_own_names_and_a_retry_reuses_its_name(tmp_path):
+    programs = {
+        "strongroom": '[ "$4" != save ] || touch "$5"',
+        "date": 'exec /bin/date "$1" "$(echo "$2" | sed s/%Y%m%dT%H%M%S/20300101T000000/)"',
+    }
+    for name, text in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o700)
+    variables = {"CREDENTIALS_DIRECTORY": str(tmp_path), "BACKUP_FOLDER": str(tmp_path), "VAULT_CACERT": "unused"}
+    for copy_command, code, count in (("true", 0, 1), ("false", 1, 2), ("true", 0, 2)):
+        done = run("systemd/strongroom-backup.sh", programs=tmp_path, BACKUP_COPY=copy_command, **variables)
+        assert (done.returncode, len(list(tmp_path.glob("strongroom-*Z.snap")))) == (code, count), done
+
+
 def test_systemd_accepts_the_unit_files(tmp_path):
     if shutil.which("systemd-analyze") is None:
         pytest.skip("NOT TESTED: there is no systemd-analyze here")

@@ -181,8 +181,6 @@ def test_backup_timer_works_as_printed_and_retries_without_accumulating_snapshot
             host.run_step(step)
     check_success = "grep ^strongroom_backup_success_time /var/lib/prometheus/node-exporter/strongroom.prom"
     host.run(f"{check_success}; cmp /var/lib/strongroom-backup/*.snap /mnt/backups/strongroom/*.snap")
-    # A backup that starts in the same second would get the same name.
-    host.wait("[ ! -e /var/lib/strongroom-backup/strongroom-$(date -u +%Y%m%dT%H%M%SZ).snap ]")
     host.run("rm /var/lib/prometheus/node-exporter/*; chmod 0 /mnt/backups/strongroom")
     assert host.try_run("timeout 100 systemctl restart strongroom-backup")[0] == 1
     host.run("""

@@ -240,3 +240,15 @@ def test_unsupported_path_is_explained(backup, vault, storage_type, namespace, h
     vault.add_response("GET", "sys/seal-status", {"storage_type": storage_type})
     outcome = backup("status", VAULT_NAMESPACE=namespace)
     assert (outcome.code, hint in outcome.err) == (2, True)
+
+
+def test_snapshots_that_are_saved_into_a_directory_within_a_second_get_their_own_names(
+    strongroom, monkeypatch, tmp_path
+):
+    paths = []
+    monkeypatch.setattr(
+        "strongroom_node.cli.commands.backup_now.save_snapshot_file", lambda _, path: paths.append(path)
+    )
+    for _ in range(3):
+        strongroom("operator", "backup", "now", f"-to={tmp_path}")
+    assert len(set(paths)) == 3

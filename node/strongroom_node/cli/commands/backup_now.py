@@ -68,7 +68,7 @@ def _save_file(context: Context) -> int:
         raise UsageFailed("-to must be a file or a directory on this machine. Only a schedule uploads to a bucket")
     path = Path(destination).absolute()
     if path.is_dir() or destination.endswith("/"):
-        path /= f"strongroom-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.snap"
+        path /= f"strongroom-{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}.snap"
     save_snapshot_file(context, str(path))
     try:
         with path.open("rb") as file, ProgressLine(context.streams.stderr) as progress:
