@@ -163,10 +163,29 @@ async def test_local_schedule_is_unknown_until_this_node_has_a_verified_snapshot
     assert list_problems(node) == {}
     [file] = node.folder.glob("snapshots/other/*")
     file.unlink()
+    monkeypatch.setattr(node.core.cluster, "list_peers", lambda: {"former": None})
     await node.check()
     assert "on the node that saved it, former" in list_problems(node)["not_checked"]
-    await node.settle(DAY)
+    await node.settle()
     assert list_problems(node) == {}
+    assert len(list(node.folder.glob("snapshots/other/*"))) == 1
+
+
+def test_new_leader_saves_a_snapshot_of_a_local_schedule_on_its_own_disk(tmp_path):
+    with running_cluster(tmp_path, environment=PATIENT) as cluster:
+
+        def is_backed_up_on(node):
+            status = cluster.root(node, "GET", f"{AUTO}/status/daily").data
+            return status["recovery_result"] == "good" and str(node.data) in status["last_snapshot_url"]
+
+        fields = {"interval": "24h", "retain": 2, "storage_type": "local", "local_max_space": 1 << 30}
+        leader = cluster.leader()
+        cluster.root(leader, "PUT", f"{AUTO}/config/daily", fields | {"path_prefix": "daily"})
+        cluster.wait(lambda: is_backed_up_on(leader), "the first snapshot is verified")
+        cluster.kill(leader)
+        cluster.wait(lambda: is_backed_up_on(cluster.leader()), "the new leader has its own")
+        problems = cluster.root(cluster.leader(), "GET", "sys/problems").data["problems"]
+        assert not [problem for problem in problems if "backup" in problem["code"] + problem["subject"]]
 
 
 async def test_failed_drill_is_listed_until_a_drill_of_its_schedule_passes(node):

@@ -79,18 +79,3 @@ def test_node_of_the_previous_release_is_unknown_and_accepts_our_echoes(tmp_path
         node = cluster.standbys()[0]  # 0.6.0 transfers to the first one
         cluster.activate(node)
         wait_for_problems(cluster, node, [("not_checked", old.name)])
-
-
-@pytest.mark.slow
-def test_former_active_node_checks_its_local_snapshot(tmp_path):
-    with running_cluster(tmp_path, environment=PATIENT) as cluster:
-        former = cluster.leader()
-        path = "sys/storage/raft/snapshot-auto/{}/daily"
-        schedule = {"interval": "24h", "storage_type": "local", "local_max_space": 1 << 30, "path_prefix": "d"}
-        cluster.root(former, "PUT", path.format("config"), schedule)
-        cluster.wait(lambda: cluster.root(former, "GET", path.format("status")).data.get("verified_result"), "verified")
-        cluster.activate(cluster.standbys()[0])
-        wait_for_problems(cluster, former, [])
-        (file,) = former.data.glob("snapshots/d/*")
-        file.unlink()
-        wait_for_problems(cluster, former, [("backup_defect", former.name)])

@@ -148,6 +148,8 @@ class BackupMonitor:
             defect = result.error or f"{status.url} failed verification: {status.verified_error}"
             self._schedules.report_defect(name, defect)
             await self._repair(name, health)
+        elif result.result == NOT_VERIFIED and not result.error and not schedule.has_series:
+            await self._repair(name, health)  # no defect, but the file is lost if the node that saved it is
         elif result.is_snapshot_modified(status):
             self._schedules.request_verification(name)
         elif (

@@ -1,8 +1,6 @@
 """The problems of snapshot schedules, log archives and recovery drills."""
 
 from collections.abc import Iterator
-from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 from strongroom_node.backup.health.monitor import CHECK_INTERVAL_SECONDS
@@ -13,10 +11,8 @@ from strongroom_node.backup.snapshots.verdict import BAD, NOT_VERIFIED
 from strongroom_node.problems.declared import backups
 from strongroom_node.problems.declared.nodes import NOT_CHECKED
 from strongroom_node.problems.problem import Problem, format_period
-from strongroom_node.problems.sampler import ThreadSampler
 from strongroom_node.problems.trends import HOUR_SECONDS
 from strongroom_node.runtime.core import Core
-from strongroom_storage.errors import StorageError
 
 FAILING_ARCHIVE_SECONDS: Final = 15.0
 """The lag from which an archive with an error is reported. A single failed upload is retried sooner."""
@@ -91,10 +87,7 @@ def _explain_unknown(core: Core, services: SnapshotServices, name: str, schedule
         ),
         (0 < services.backup_monitor.get_listing_start(name) < pending_limit, "their listing has not finished"),
         (is_inconclusive and schedule.has_series, "the log archive waits for a snapshot"),
-        (
-            is_inconclusive and status.node_id not in core.cluster.list_peers(),  # a member checks its own file
-            f"the latest snapshot is on the node that saved it, {status.node_id or 'a former leader'}",
-        ),
+        (is_inconclusive, f"the latest snapshot is on the node that saved it, {status.node_id or 'a former leader'}"),
         (is_first_verification and status.finished_at < pending_limit, "no snapshot has been verified yet"),
     )
     return next((reason for applies, reason in obstacles if applies), "")
@@ -113,39 +106,3 @@ def _check_recovery_drills(store: RecoveryDrillStore, services: SnapshotServices
             yield backups.RECOVERY_DRILL_FAILED.report(result.problems[0], subject=name, since=result.end_time)
         if now > (due_at := result.end_time + overdue.threshold):
             yield overdue.report(subject=name, since=due_at)
-
-
-class LocalSnapshotCheck:
-    """Checks on a standby that it still has the latest local snapshots, if it saved them while it was active."""
-
-    def __init__(self, core: Core, services: SnapshotServices) -> None:
-        self._core = core
-        self._schedules = services.auto_snapshots
-        self._sampler = ThreadSampler(_find_file_defect)
-
-    async def sample(self) -> None:
-        """Measure the files."""
-        statuses = {}
-        with suppress(StorageError):  # the active node reports a record that it cannot read
-            for name, schedule in () if self._core.is_active else self._schedules.iter_schedules():
-                status = self._schedules.get_status(name)
-                if status.url and status.node_id == self._schedules.node_id and not schedule.has_series:
-                    statuses[name] = status
-        await self._sampler.sample(statuses)
-
-    def check(self) -> Iterator[Problem]:
-        """Report the files that are missing or have another size."""
-        if self._sampler.is_stalled:
-            yield NOT_CHECKED.report("a directory does not respond", subject="the local snapshots")
-        for name, defect in self._sampler.results.items():
-            if defect:
-                yield backups.BACKUP_DEFECT.report(defect, subject=name)
-
-
-def _find_file_defect(status: ScheduleStatus) -> str:
-    file = Path(status.url.removeprefix("file://"))
-    try:
-        size_bytes = file.stat().st_size
-    except OSError as error:
-        return f"{file}: {(error.strerror or '').lower()}"
-    return "" if status.size_bytes in {0, size_bytes} else f"{file} has changed its size"

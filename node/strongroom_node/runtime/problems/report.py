@@ -61,9 +61,6 @@ def register_checks(core: Core) -> None:
         core.node_problems.checks["the database"] = partial(node.check_database, core.cluster)
         core.node_problems.checks["the restarts"] = partial(node.check_restarts, core.cluster)
         cluster.checks["the backups"] = partial(backups.check_backups, core, core.cluster.snapshot_services)
-        local_snapshots = backups.LocalSnapshotCheck(core, core.cluster.snapshot_services)
-        core.node_problems.samplers.append(local_snapshots.sample)
-        core.node_problems.checks["the local snapshots"] = local_snapshots.check
     core.host.metrics.collectors += [partial(_collect_readings, core), disks.collect_readings, scan.collect_readings]
 
 

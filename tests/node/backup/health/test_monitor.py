@@ -150,7 +150,9 @@ async def test_defect_that_returns_is_repaired_with_growing_delays(node):
     assert results == ["good", "good", "good", "bad", "good", "bad", "good"]
 
 
-async def test_local_file_that_is_deleted_or_bad_is_replaced_unless_another_node_saved_it(tmp_path, monkeypatch):
+async def test_local_file_that_is_deleted_or_bad_is_replaced_and_is_no_defect_if_another_node_saved_it(
+    tmp_path, monkeypatch
+):
     async def verify_file(_descriptor):
         return verdicts.pop() if verdicts else Verdict()
 
@@ -161,9 +163,10 @@ async def test_local_file_that_is_deleted_or_bad_is_replaced_unless_another_node
         status = await node.settle(DAY)
         assert (status["recovery_result"], "failed verification" in status["last_defect"]) == ("good", True)
         Path(status["last_snapshot_url"].removeprefix("file://")).unlink()
-        with monkeypatch.context() as patch:
-            patch.setattr(schedules, "node_id", "other")
-            assert ((await node.settle())["recovery_result"], read_metric(node, "check.failing")) == ("not_verified", 0)
+        monkeypatch.setattr(schedules, "node_id", "other")
+        status = await node.settle()
+        assert (status["recovery_result"], "failed verification" in status["last_defect"]) == ("good", True)
+        Path(status["last_snapshot_url"].removeprefix("file://")).unlink()
         status = await node.settle()
         assert (status["recovery_result"], "is missing" in status["last_defect"]) == ("good", True)
 
