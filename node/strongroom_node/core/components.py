@@ -298,6 +298,7 @@ def _build_engine_services(
         now=node.now,
         is_time_disputed=node.is_time_disputed,
         mounts=mounts,
+        open_view=scope.view,
         policies=policies,
         engine_pool=PoolShare(node.engine_pool, tokens.namespace.tenant),
         long_work_pool=PoolShare(node.long_work_pool, tokens.namespace.tenant),

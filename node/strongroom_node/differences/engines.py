@@ -220,6 +220,14 @@ PKI_NOT_AFTER: Final = Difference(
     takeover=Effect(Action.REPORT, "a not_after beyond its max_ttl is rejected, unless you set not_after_bound=permit"),
     handback=Effect(Action.REPORT, "{product} accepts a not_after beyond its max_ttl"),
 )
+PKI_REVOKED_INTERMEDIATE: Final = Difference(
+    request="Issue from an intermediate CA that its parent has revoked in another mount of the namespace",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 PKI_VOID_RESTRICTION: Final = Difference(
     request="A `key_usage` or `ext_key_usage` that yields no known usage, or a URL in `excluded_uri_domains`",
     strongroom="Rejected",

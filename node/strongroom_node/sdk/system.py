@@ -12,6 +12,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret, WrapInfo
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 if TYPE_CHECKING:
     from strongroom_node.sdk.external_keys import ExternalKeys
@@ -184,6 +185,9 @@ class SystemView(Protocol):
 
     def _count_namespace_tasks(self, tx: Transaction, kind: str) -> int:
         """Count the scheduled tasks of a kind in the namespace's mounts of this type. Not for plugins."""
+
+    def _list_views_of_type(self) -> list[StorageView]:
+        """Return the storage of the namespace's mounts of this type, including this one. Not for plugins."""
 
     def queue_sync(self, tx: Transaction, path: str) -> None:
         """Queue a changed secret for its sync destinations, if it has any, in the transaction that changes it."""

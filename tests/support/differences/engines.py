@@ -133,6 +133,24 @@ def prepare_pki_not_after(source):
     return observe_post("pki-late/issue/a", common_name="shop.test", not_after=not_after)
 
 
+@probe(engines.PKI_REVOKED_INTERMEDIATE)
+def prepare_pki_revoked_intermediate(source):
+    prepare_pki(source, "pki-parent", "shop.test", allow_any_name=True)
+    source.post("sys/mounts/pki-child", type="pki")
+    csr = source.post("pki-child/intermediate/generate/internal", common_name="a", key_type="ec")["data"]["csr"]
+    source.post("pki-child/roles/a", key_type="ec", ttl="1h", allow_any_name=True)
+
+    def observe(server):
+        signed = server.post("pki-parent/root/sign-intermediate", csr=csr, common_name="a", ttl="50h")["data"]
+        imported = server.post("pki-child/intermediate/set-signed", certificate=signed["certificate"])["data"]
+        server.post("pki-child/config/issuers", default=imported["imported_issuers"][0])
+        server.post("pki-child/issue/a", common_name="shop.test")
+        server.post("pki-parent/revoke", serial_number=signed["serial_number"])
+        return observe_post("pki-child/issue/a", common_name="shop.test")(server)
+
+    return observe
+
+
 def prepare_stored_write(source, mount, kind, path, **body):
     """Return the observer of a write. If the source accepts it, a conversion must carry the object."""
     source.post(f"sys/mounts/{mount}", type=kind)

@@ -109,6 +109,9 @@ class System:
     def max_lease_ttl(self) -> float:
         return 2764800.0
 
+    def _list_views_of_type(self) -> list[StorageView]:
+        return [self.view]
+
     def _get_entry_bytes_max(self) -> int:
         return VALUE_BYTES_MAX
 

@@ -31,6 +31,7 @@ from strongroom_node.sdk.response import Response, Secret, WrapInfo
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 T = TypeVar("T")
 
@@ -42,6 +43,7 @@ class EngineServices:
     now: Callable[[], float]
     is_time_disputed: Callable[[], bool]
     mounts: MountTable
+    open_view: Callable[[str], StorageView]
     policies: PolicyStore
     engine_pool: PoolShare
     long_work_pool: PoolShare
@@ -223,6 +225,13 @@ class MountSystemView:
     def _count_namespace_tasks(self, tx: Transaction, kind: str) -> int:
         mounts = (mount for mount in self._services.mounts.all().values() if mount.type == self._mount.type)
         return sum(self._services.tasks.count(tx, mount.accessor, kind) for mount in mounts)
+
+    def _list_views_of_type(self) -> list[StorageView]:
+        return [
+            self._services.open_view(mount.storage_prefix)
+            for mount in self._services.mounts.all().values()
+            if mount.type == self._mount.type and not (mount.is_external or mount.tainted)
+        ]
 
     def queue_sync(self, tx: Transaction, path: str) -> None:
         """Queue a changed secret for its sync destinations."""

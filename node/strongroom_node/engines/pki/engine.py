@@ -227,7 +227,9 @@ class PKIEngine(CachingEngine):
     def get_signer(self, issuer_id: str, issuer: LoadedIssuer, usage: str) -> CASigner:
         """Return an issuer's signer. Raise BadRequest if the issuer lacks the usage or its key."""
         if usage not in issuer.stored.usage:
-            raise BadRequest(f"issuer {issuer_id} may not be used for {usage}; see its `usage`")
+            is_revoked = issuer.stored.revoked_at and usage == ISSUING_CERTIFICATES
+            advice = "it is revoked: name another in `config/issuers` or the role" if is_revoked else "see its `usage`"
+            raise BadRequest(f"issuer {issuer_id} may not be used for {usage}; {advice}")
         key = self.view.get_cached(KEY_PREFIX + issuer.stored.key, LoadedKey) if issuer.stored.key else None
         if key is None:
             raise BadRequest(

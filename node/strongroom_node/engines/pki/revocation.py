@@ -17,10 +17,11 @@ from strongroom_node.engines.pki.crl_publisher import (
     publish_if_pending,
     put_pending_entry,
 )
-from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, ISSUER_PREFIX, ISSUING_CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, ISSUER_PREFIX, PKIEngine
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN_WARNING, has_crl_sign, put_issuer
-from strongroom_node.engines.pki.records import Issuer, RevocationRecord
+from strongroom_node.engines.pki.parent_revocation import mark_issuer_revoked, propagate_revocation
+from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.engines.pki.x509.serials import format_serial_key
@@ -114,6 +115,7 @@ async def revoke_certificate(
             record_revocation(tx, certificate.serial_number, revocation)
         elif revocation.ca_id != signer.ca_id:
             raise BadRequest(SERIAL_CONFLICT)
+        propagate_revocation(engine, tx, certificate)
     await tx.commit()
     response = Response(data={**describe_revocation(revocation), "state": "revoked"})
     response.warnings += await ensure_on_crl(engine, signer.ca_id, not_after, serial)
@@ -133,12 +135,6 @@ def record_revocation(tx: Transaction, serial_number: int, revocation: Revocatio
         serial,
         encode_entry(serial_number, revocation.time, revocation.reason),
     )
-
-
-def mark_issuer_revoked(issuer: Issuer, revoked_at: int) -> Issuer:
-    """Return an issuer's record as revoked, so that it can no longer issue."""
-    usage = tuple(allowed_usage for allowed_usage in issuer.usage if allowed_usage != ISSUING_CERTIFICATES)
-    return msgspec.structs.replace(issuer, revoked_at=revoked_at, usage=usage)
 
 
 def export_issuer_revocation(packed: bytes) -> int:
@@ -185,10 +181,13 @@ async def repeat_revocations(engine: PKIEngine, exported: Iterable[tuple[str, by
         with engine.view.transaction() as tx:
             if tx.get(REVOKED_PREFIX + serial) is None:
                 record_revocation(tx, int(serial, 16), revocation)
-            if der and tx.get(CERTIFICATE_PREFIX + serial) is None:
+            if der:
                 certificate = ParsedCertificate(der)
-                names = extract_indexed_names(certificate)
-                put_certificate(tx, build_storage_entries(to_issued_certificate(certificate), revocation.issuer, names))
+                if tx.get(CERTIFICATE_PREFIX + serial) is None:
+                    names = extract_indexed_names(certificate)
+                    issued = to_issued_certificate(certificate)
+                    put_certificate(tx, build_storage_entries(issued, revocation.issuer, names))
+                propagate_revocation(engine, tx, certificate)
         await tx.commit()
         pending_keys.append((revocation.ca_id, build_pending_key(revocation.ca_id, revocation.not_after, serial)))
     for ca_id, key in pending_keys:

@@ -11,6 +11,7 @@ from strongroom_node.engines.pki.issuer_store import (
     list_crl_sign_warnings,
     precompute_chain_signatures,
 )
+from strongroom_node.engines.pki.parent_revocation import adopt_revocations
 from strongroom_node.engines.pki.paths.revoke import complete_deferred_revocations
 from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
 from strongroom_node.engines.pki.pem_input import (
@@ -111,8 +112,9 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
         keys = add_keys(tx, private_keys)
         issuers = add_issuers(tx, certificates_by_id, signature_checks)
         mapping = {record_id: load_issuer(tx, record_id).stored.key for record_id in issuers}
+        warnings = adopt_revocations(engine, tx, issuers)
     await tx.commit()
-    warnings = await publish_missing_crls(engine, *keys, *mapping.values())
+    warnings += await publish_missing_crls(engine, *keys, *mapping.values())
     response = Response(
         data={
             "imported_issuers": [record_id for record_id, is_new in issuers.items() if is_new] or None,

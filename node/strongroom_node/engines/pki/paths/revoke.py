@@ -18,6 +18,7 @@ from strongroom_node.engines.pki.engine import (
     load_issuer,
 )
 from strongroom_node.engines.pki.issuer_store import put_issuer
+from strongroom_node.engines.pki.parent_revocation import mark_issuer_revoked, propagate_revocation
 from strongroom_node.engines.pki.paths.issuers import describe_issuer
 from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, require_pem_block, require_pem_field
 from strongroom_node.engines.pki.records import RevocationRecord
@@ -27,7 +28,6 @@ from strongroom_node.engines.pki.revocation import (
     ensure_on_crl,
     find_signing_issuer,
     find_stored_certificate,
-    mark_issuer_revoked,
     record_revocation,
     revoke_certificate,
 )
@@ -156,6 +156,7 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
         if not issuer.stored.revoked_at:
             put_issuer(tx, issuer_id, mark_issuer_revoked(issuer.stored, revoked_at))
         parent_ca_id, warnings = _revoke_with_parent(tx, issuer, revoked_at)
+        propagate_revocation(engine, tx, issuer.certificate)
     await tx.commit()
     if parent_ca_id:
         warnings += await ensure_on_crl(
