@@ -48,9 +48,9 @@ def run_operator(cluster, node, *arguments, status=0, stdin=""):
     return result.stdout + result.stderr if status else result.stdout
 
 
-def run_ceremony(cluster, command, *flags):
-    """Start a ceremony on a standby, submit the cluster's one recovery key, and return the last output."""
-    node = cluster.standbys()[0]
+def run_ceremony(cluster, command, *flags, node=None):
+    """Start a ceremony, by default on a standby, submit the cluster's one recovery key, and return the last output."""
+    node = node or cluster.standbys()[0]
     nonce = json.loads(run_operator(cluster, node, *command, "-init", "-format=json", *flags))["nonce"]
     return json.loads(
         run_operator(cluster, node, *command, "-format=json", f"-nonce={nonce}", "-", stdin=cluster.shares[0])
@@ -188,8 +188,9 @@ def test_cluster_of_a_release_gains_a_second_seal_once_its_last_node_is_upgraded
     for node in upgraded:
         restart(node, BINARY)
     cluster.activate(upgraded[0])
-    run_ceremony(cluster, ["rekey"])
-    cluster.shares = run_ceremony(cluster, ["rekey", "-target=recovery"], "-n=1", "-t=1")["keys_base64"]
+    node = upgraded[0] if commit == released.FIRST else None  # 0.1.0's protocol forwards a ceremony without its token
+    run_ceremony(cluster, ["rekey"], node=node)
+    cluster.shares = run_ceremony(cluster, ["rekey", "-target=recovery"], "-n=1", "-t=1", node=node)["keys_base64"]
     restart(last, old_binary)  # it reads the records that this version wrote
     cluster.activate(upgraded[0])
     cluster.seal = format_static_seals("main", "other")
