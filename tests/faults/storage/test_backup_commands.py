@@ -4,7 +4,6 @@ import io
 import json
 import re
 import shlex
-import shutil
 
 import pytest
 from support.fakes.gcp.storage import running_gcs
@@ -95,7 +94,7 @@ def test_status_notices_at_once_that_the_backups_were_deleted(directory):
     with running_server(directory) as cluster:
         user = Operator(cluster, cluster.leader())
         user.run(f"operator backup schedule daily -to={directory}")
-        shutil.rmtree(directory)
+        directory.rename(directory.with_name("deleted"))  # atomic, because the log archive is being written
         assert "daily: good" not in user.run("operator backup status", code=4)
 
         inside = f"{cluster.leader().data}/snapshots/x"
