@@ -8,6 +8,7 @@ from typing import Protocol
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardRejected
+from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.health.conditions import ConditionMonitor
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.network.peer_connections import PeerConnections
@@ -34,6 +35,7 @@ class ClusterStore(ABC):
     settings: NodeSettings
     log: ClusterLog
     history: LogHistory
+    group_commit: GroupCommit
     barrier: Barrier
     replica: Replica
     peer_connections: PeerConnections

@@ -83,7 +83,7 @@ class GroupCommit:
         # Set by a failure or a loss of leadership, until no command is in flight. A new transaction could read a write
         # that will be lost, or miss one that will commit because a rejected write to its key had replaced it.
         self._is_interrupted = False
-        self._is_paused = False
+        self._pause_reasons: list[str] = []
         self._queue: deque[_QueuedWrite] = deque()
         self._queued_bytes = 0
         self._is_proposal_scheduled = False
@@ -124,8 +124,8 @@ class GroupCommit:
             request_writes.record_visible_writes(self._last_future)
         if self._is_interrupted:
             raise NotActive("the outcome of earlier writes is not known yet")
-        if self._is_paused:
-            raise LogBusy("writes are paused while a repaired store is installed; nothing was written")
+        if self._pause_reasons:
+            raise LogBusy(f"writes are paused while {self._pause_reasons[0]}; nothing was written")
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
             raise LogBusy("too many writes are waiting for the log")
 
@@ -163,13 +163,13 @@ class GroupCommit:
             await waiter
 
     @contextmanager
-    def pause(self) -> Iterator[None]:
-        """Reject new transactions, so that `drain` completes under a steady load. Not reentrant."""
-        self._is_paused = True
+    def pause(self, reason: str) -> Iterator[None]:
+        """Reject new transactions, so that `drain` completes under a steady load. Pauses may overlap."""
+        self._pause_reasons.append(reason)
         try:
             yield
         finally:
-            self._is_paused = False
+            self._pause_reasons.remove(reason)
 
     def reject_queued_writes(self) -> None:
         """Reject all writes that are queued but not yet proposed, because the disk remains full."""

@@ -16,6 +16,11 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 class RestorableLog(Protocol):
     """The part of the ordered log that a restore needs."""
 
+    @property
+    def active_term(self) -> int:
+        """Return the first term of this node's uninterrupted leadership, or 0 if it is not active."""
+        ...
+
     async def restore(self, snapshot: StoredSnapshot) -> int:
         """Commit a snapshot at the next index and return that index.
 
@@ -48,6 +53,7 @@ class DatabaseRestorer:
         Raises ProposalRejected if nothing was changed, or ProposalOutcomeUnknown.
         """
         self._is_aborted = False
+        term = self._log.active_term
         write_restore_metadata(draft.file.parent, self._backend, index=0, term=0)
         store = LMDBBackend(draft.file.parent, has_digest=True)
         try:
@@ -65,6 +71,8 @@ class DatabaseRestorer:
         try:
             if self._is_aborted:
                 raise StagingRejected("the node is stopping")
+            if self._log.active_term != term:  # the draft lacks the revocations that another active node has accepted
+                raise ProposalRejected("this node's leadership was interrupted")
             return await self._log.restore(snapshot)
         finally:
             self._snapshots.end_upload(snapshot)

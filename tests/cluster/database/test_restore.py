@@ -51,6 +51,24 @@ async def test_restore_on_a_standby_is_rejected(harness: DatabaseHarness):
     assert (await harness.sql("SELECT 1 FROM {states}")) == []
 
 
+async def test_restore_is_rejected_if_another_node_may_have_been_active_during_the_upload(
+    harness: DatabaseHarness, monkeypatch
+):
+    await harness.start("a")
+    leader = await harness.leader()
+    upload = leader.restorer._snapshots.upload
+
+    async def upload_and_lead_again(*arguments, **options):
+        term = leader.log.active_term
+        monkeypatch.setattr(type(leader.log), "active_term", property(lambda _self: term + 2))
+        return await upload(*arguments, **options)
+
+    monkeypatch.setattr(leader.restorer._snapshots, "upload", upload_and_lead_again)
+    with pytest.raises(ProposalRejected, match="leadership was interrupted"):
+        await leader.restorer.restore(create_draft(leader, [(b"restored", bytes(8) + b"\x01w")]))
+    assert leader.backend.get(b"restored") is None
+
+
 async def test_restore_rejected_by_the_database_reports_the_cause(harness: DatabaseHarness, monkeypatch):
     await harness.start("a")
     leader = await harness.leader()
