@@ -51,6 +51,7 @@ class NodeServices:
         flush_usage: Callable[[], Awaitable[CountingCoverage]] | None = None,
         get_term: Callable[[], Hashable | None] = lambda: None,
         is_time_disputed: Callable[[], bool] = lambda: False,
+        lease_rate_limiter: TimeSliceRateLimiter | None = None,
     ) -> None:
         """Construct the services without reading or starting anything.
 
@@ -84,7 +85,7 @@ class NodeServices:
         self.path_tables: PathTables = {}
         self.engine_close_tasks = BackgroundTasks()
         self.remount_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()
-        self.lease_rate_limiter = TimeSliceRateLimiter()  # throttles background work on leases
+        self.lease_rate_limiter = lease_rate_limiter or TimeSliceRateLimiter()  # throttles background work on leases
         self.lockouts = LockoutTables(config.user_lockout)
         self.imported_lockouts = ImportedLockouts(barrier)  # user lockouts migrated from a Vault or OpenBao backup
         self.policy_budgets = PolicyCacheBudgets()

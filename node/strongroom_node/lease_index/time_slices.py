@@ -22,7 +22,8 @@ Concurrent transactions are applied in one batch, which blocks requests, so a fa
 class TimeSliceRateLimiter:
     """A rate limiter that decides when the next slice may start. All background lease work shares one instance."""
 
-    def __init__(self) -> None:
+    def __init__(self, interval_seconds: float = SLICE_INTERVAL_SECONDS) -> None:
+        self._interval_seconds = interval_seconds
         self._next_slot_at = 0.0
         self._lock = asyncio.Lock()
 
@@ -34,7 +35,7 @@ class TimeSliceRateLimiter:
 
     def record_slice(self) -> None:
         """Record a slice that starts without waiting, so that other slices are delayed."""
-        self._next_slot_at = max(self._next_slot_at, asyncio.get_running_loop().time() + SLICE_INTERVAL_SECONDS)
+        self._next_slot_at = max(self._next_slot_at, asyncio.get_running_loop().time() + self._interval_seconds)
 
 
 class CommitPipeline:
