@@ -388,7 +388,7 @@ groups:
         expr: max by (job) (vault_core_on_hold) == 1
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
+        annotations: {summary: "the cluster is still on hold: expired credentials are not revoked, and backups are paused", runbook: runbooks/StrongroomOnHold.md}
       - alert: StrongroomOnHold
         expr: |-
           vault_problems{code=~"on_hold"} > 0

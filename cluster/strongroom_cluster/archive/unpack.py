@@ -110,7 +110,7 @@ def unpack_archive(
     is_stopping: Callable[[], bool] = bool,
     unwrap_root_key: Callable[[Get], bytes | None] = lambda _get: None,
 ) -> UnpackedArchive:
-    """Stage the contents of an archive and finish the draft. Runs on a worker thread.
+    """Stage the contents of an archive in a draft, which the caller must finish. Runs on a worker thread.
 
     `validate` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts any archive, with
     its own keys. Without it, the archive must be this cluster's, and gets the cluster's current keys; if it is from
@@ -149,7 +149,6 @@ def unpack_archive(
     validate(draft.store.get)
     if keyring is not None:
         _add_overrides(draft, keyring, context.overrides, context.index)
-    draft.finish()
     return UnpackedArchive(contents, has_same_keys=keyring is not None)
 
 

@@ -1,7 +1,7 @@
-"""The hold after a takeover or a recovery: the cluster modifies no external system until an operator activates it.
+"""The hold of a copied cluster: it modifies no external system until an operator activates it.
 
-A takeover converts a Vault or OpenBao backup into our storage, and a recovery rebuilds a cluster from its own backups.
-In both cases the old cluster may still be running.
+A takeover converts a Vault or OpenBao backup into our storage, a recovery rebuilds a cluster from its own backups, and
+a restore may install another cluster's snapshot. In all cases the old cluster may still be running.
 The hold is replicated to secondary sites and included in snapshots, so every copy of the converted data is on hold too.
 
 A mount on hold may issue, renew and revoke its *own* credentials: new ones, which the old cluster does not know.
@@ -28,15 +28,18 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import VALUE_BYTES_MAX
 from strongroom_storage.transaction import Transaction
 
-_PREFIX: Final = "core/takeover/"
-_STATE_KEY: Final = "state"
-_REPORT_PREFIX: Final = "report/"
+HOLD_PREFIX: Final = "core/takeover/"
+STATE_KEY: Final = "state"
+REPORT_PREFIX: Final = "report/"
 _REPORT_CHUNK_BYTES: Final = VALUE_BYTES_MAX // 2
 """The size of a stored chunk. The report lists every unconverted source record, so it may not fit into one value."""
 
 _READS: Final = frozenset({Operation.READ, Operation.HEAD})
 
 WARNING_INTERVAL_SECONDS: Final = 300.0
+
+RESTORED_SNAPSHOT_KEY: Final = "core/recovery-hold"
+"""The storage key of a `RestoredSnapshot`. It is in plaintext, because a restore may not know the snapshot's keys."""
 
 _log = structlog.get_logger("core")
 
@@ -51,14 +54,42 @@ class TakeoverState(msgspec.Struct, frozen=True):
     """The path of each mount that was activated before the cluster, by UUID."""
     trial_mounts: dict[str, str] = {}
     """The path of each mount whose external plugin may run on hold, by UUID."""
+    source_index: int = 0
+    """For a recovery, the old cluster's log index up to which this cluster has its writes; 0 if it is unknown."""
+    is_restore: bool = False
+    """Whether the recovery was a restore of another cluster's snapshot."""
 
     @property
     def origin(self) -> str:
         """Return the operation that created the cluster, for messages."""
-        return "recovery" if self.is_recovery else "takeover"
+        return "restore" if self.is_restore else "recovery" if self.is_recovery else "takeover"
+
+
+class RestoredSnapshot(msgspec.Struct, frozen=True, kw_only=True):
+    """Another cluster's snapshot, whose hold has no stored `TakeoverState` yet. `restored_at` is in Unix seconds."""
+
+    restored_at: float
+    id: str
+    index: int
+    created: str
+
+    def build_state(self) -> TakeoverState:
+        """Return the state with which the hold starts."""
+        return TakeoverState(self.restored_at, is_recovery=True, source_index=self.index, is_restore=True)
+
+    def build_report(self) -> dict[str, Any]:
+        """Return the hold's report, in the form of a recovery's."""
+        return {
+            "origin": "recovery",
+            "source": {"snapshot": self.id},
+            "recovered": {"time": self.created, "index": self.index},
+            "later": None,
+            "warnings": ["this cluster was restored from another cluster's snapshot, and knows no later revocation"],
+        }
 
 
 _decode_state: Final = msgspec.msgpack.Decoder(TakeoverState).decode
+_decode_restored_snapshot: Final = msgspec.msgpack.Decoder(RestoredSnapshot).decode
 
 
 @dataclass(slots=True)
@@ -98,12 +129,34 @@ class TakeoverHold:
     """The stored state and report of a takeover, for all namespaces."""
 
     def __init__(self, barrier: Barrier) -> None:
-        self._view = barrier.view(_PREFIX)
+        self._barrier = barrier
+        self._view = barrier.view(HOLD_PREFIX)
         self.catch_up = CatchUpLedger(barrier)
 
     def get_state(self) -> TakeoverState | None:
         """Return the state, or None if this cluster was not created by a takeover. Raises BarrierSealed."""
-        return self._view.get_cached(_STATE_KEY, _decode_state)
+        state = self._view.get_cached(STATE_KEY, _decode_state)
+        snapshot = self.find_restored_snapshot()
+        return state if snapshot is None or _is_hold_of(state, snapshot) else snapshot.build_state()
+
+    def find_restored_snapshot(self) -> RestoredSnapshot | None:
+        """Return the snapshot whose hold `complete_restore` has yet to store, or None. This works while sealed."""
+        packed = self._barrier.get_plain(RESTORED_SNAPSHOT_KEY)
+        return None if packed is None else _decode_restored_snapshot(packed)
+
+    async def complete_restore(self) -> None:
+        """Store the hold of a restored snapshot like any other, so that older nodes and other sites see it."""
+        if (snapshot := self.find_restored_snapshot()) is None:
+            return
+        with self._view.transaction() as tx:
+            if not _is_hold_of(tx.get_cached(STATE_KEY, _decode_state), snapshot):
+                tx.delete_tree(REPORT_PREFIX)
+                tx.put(f"{REPORT_PREFIX}{0:06}", msgspec.json.encode(snapshot.build_report()))
+                self.catch_up.erase_source(tx)
+                _put_state(tx, snapshot.build_state())
+        await tx.commit()
+        await self.catch_up.erase_all()
+        await self._barrier.put_plain({RESTORED_SNAPSHOT_KEY: None})
 
     def is_on_hold(self) -> bool:
         """Return whether the cluster is on hold, awaiting activation. Raises BarrierSealed."""
@@ -137,26 +190,31 @@ class TakeoverHold:
 
     def read_report(self) -> dict[str, Any]:
         """Return the conversion report that `operator takeover` printed."""
-        chunks = (self._view.get(_REPORT_PREFIX + name) or b"" for name in self._view.list_page(_REPORT_PREFIX))
+        if (snapshot := self.find_restored_snapshot()) is not None:
+            return snapshot.build_report()
+        chunks = (self._view.get(REPORT_PREFIX + name) or b"" for name in self._view.list_page(REPORT_PREFIX))
         return msgspec.json.decode(b"".join(chunks), type=dict[str, Any])
 
-    async def start(self, report: dict[str, Any], now: float, *, is_recovery: bool = False) -> None:
+    async def start(
+        self, report: dict[str, Any], now: float, *, is_recovery: bool = False, source_index: int = 0
+    ) -> None:
         """Store the report in place of any earlier one, and put the cluster on hold."""
         with self._view.transaction() as tx:
-            for name in tx.list_page(_REPORT_PREFIX):
-                tx.delete(_REPORT_PREFIX + name)
+            for name in tx.list_page(REPORT_PREFIX):
+                tx.delete(REPORT_PREFIX + name)
         await tx.commit()
         if is_recovery:
             await self.catch_up.erase_all()  # a recovered copy of a cluster on hold must not keep its source's key
         encoded = msgspec.json.encode(report)
         for number, offset in enumerate(range(0, len(encoded), _REPORT_CHUNK_BYTES)):
             with self._view.transaction() as tx:
-                tx.put(f"{_REPORT_PREFIX}{number:06}", encoded[offset : offset + _REPORT_CHUNK_BYTES])
+                tx.put(f"{REPORT_PREFIX}{number:06}", encoded[offset : offset + _REPORT_CHUNK_BYTES])
             await tx.commit()
-        await self._store_state(TakeoverState(now, is_recovery=is_recovery))
+        await self._store_state(TakeoverState(now, is_recovery=is_recovery, source_index=source_index))
 
     async def activate(self, now: float) -> None:
         """Release the hold permanently. Idempotent. Raises BadRequest if the cluster was not created by a takeover."""
+        await self.complete_restore()
         with self._view.transaction() as tx:
             state = _require_state(tx)
             if not state.activated_at:
@@ -170,6 +228,7 @@ class TakeoverHold:
 
         This ends the possibility of a catch-up, whose snapshot would lack the passwords that the mount has rotated.
         """
+        await self.complete_restore()
         with self._view.transaction() as tx:
             state = _require_state(tx)
             if not state.activated_at:
@@ -181,6 +240,7 @@ class TakeoverHold:
 
     async def start_trial(self, mount: Mount, path: str) -> None:
         """Let a mount's external plugin run on hold. `path` includes the mount's namespace."""
+        await self.complete_restore()
         if self.catch_up.is_possible():  # at any time, the plugin may store a password that it has rotated
             await self.catch_up.record_write(path)
         with self._view.transaction() as tx:
@@ -204,15 +264,19 @@ class TakeoverHold:
         await tx.commit()
 
 
+def _is_hold_of(state: TakeoverState | None, snapshot: RestoredSnapshot) -> bool:
+    return state is not None and state.converted_at == snapshot.restored_at
+
+
 def _require_state(tx: Transaction) -> TakeoverState:
-    state = tx.get_cached(_STATE_KEY, _decode_state)
+    state = tx.get_cached(STATE_KEY, _decode_state)
     if state is None:
         raise BadRequest("cannot activate: this cluster was not created by `operator takeover` or `recover`")
     return state
 
 
 def _put_state(tx: Transaction, state: TakeoverState) -> None:
-    tx.put(_STATE_KEY, msgspec.msgpack.encode(state))
+    tx.put(STATE_KEY, msgspec.msgpack.encode(state))
 
 
 class MountHold:

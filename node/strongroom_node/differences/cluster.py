@@ -71,6 +71,25 @@ REKEY_VERIFICATION: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
+RESTORED_DECISIONS: Final = Difference(
+    request="Restore a snapshot from before a revocation, a person's deletion, a password change or a lock",
+    strongroom="[They stay](operations/backup-and-restore.md#what-stays), and later leases are revoked. Writes get 503"
+    " meanwhile. `-exact` undoes them",
+    vault="Undone",
+    openbao="Undone",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+FOREIGN_SNAPSHOT: Final = Difference(
+    request="Restore another cluster's snapshot with `-force`",
+    strongroom="Starts on [hold](moving.md#the-hold), until a write to `sys/takeover/activate`",
+    vault="Revokes and rotates that cluster's external credentials",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
 PGP_ALGORITHMS: Final = Difference(
     request="A PGP key with ElGamal, Brainpool, secp256k1, RSA or DSA below 2048 bits, or SHA-1 self-signatures",
     strongroom="Rejected, with the cause and a remedy",

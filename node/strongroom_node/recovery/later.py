@@ -16,6 +16,7 @@ from strongroom_node.recovery.outdated import find_outdated_objects
 from strongroom_node.recovery.rebuild import RebuiltState
 from strongroom_node.recovery.scratch import BufferedStore
 from strongroom_node.recovery.target import TargetStore
+from strongroom_node.restore.decisions import keep_decisions
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sites.loss_replay import replay_lost_revocations
 from strongroom_node.sites.loss_report import LossReport, format_change
@@ -68,8 +69,9 @@ def _extract_key_changes(command: bytes) -> dict[bytes, bytes | None]:
 
 
 async def repeat_revocations(recovered: TargetStore, later: TargetStore, changed: ChangedKeys) -> dict[str, Any]:
-    """Repeat the revocations that lead to `later`, and return the report's sections. Each listed entry has a path."""
+    """Repeat the revocations and other decisions that lead to `later`. Return the report's sections of paths."""
     losses = await describe_lost_changes(later.namespaces, changed)
+    await keep_decisions(recovered.namespaces, later.namespaces)
     outdated = find_outdated_objects(recovered.namespaces, later.namespaces, changed.keys)
     token_count = _count_stored_tokens(recovered, losses)
     lease_count = _count_new_leases(recovered, losses)

@@ -1,23 +1,18 @@
-"""Find the credentials and keys that changed after the recovered time. No recovery brings them back by itself."""
+"""Find the credentials and keys that changed after the recovered time, and that the recovered state still lacks."""
 
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-import msgspec
-
 from strongroom_node.engines.pki.engine import KEY_PREFIX
-from strongroom_node.engines.transit.record import TransitKey
+from strongroom_node.engines.transit.record import decode_key
 from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.restore.rotations import list_credentials
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sites.object_names import split_namespace
 
 _CREDENTIAL_MOUNT_TYPES: Final = frozenset({"aws", "azure", "database", "gcp", "ldap", "openldap"})
 """The engines and auth methods that rotate a credential of an external system."""
-
-_CREDENTIAL_FIELDS: Final = frozenset({"bindpass", "client_secret", "password", "private_key", "secret_key"})
-"""The stored names of the fields that hold such a credential, at any depth of a record."""
 
 _API_PREFIXES: Final = {
     ("aws", "static-role"): "static-roles",
@@ -45,12 +40,9 @@ def find_outdated_objects(recovered: NamespaceTree, later: NamespaceTree, keys: 
             continue
         old = recovered.node.barrier.read(key)
         if not is_key:
-            if old is not None and _decode_credentials(old) != _decode_credentials(new):
+            if old is not None and list_credentials(old) != list_credentials(new):
                 outdated.rotated_credentials.append({"path": path})
-        elif mount.type == "transit":
-            if versions := _describe_missing_versions(old, new):
-                outdated.missing_keys.append({"path": path, "versions": versions})
-        elif old is None:
+        elif old is None or (mount.type == "transit" and decode_key(old).id != decode_key(new).id):
             outdated.missing_keys.append({"path": path, "versions": "all"})
     return outdated
 
@@ -83,27 +75,3 @@ def _map_mounts_by_prefix(tree: NamespaceTree, namespace_id: str) -> dict[str, t
     return {
         mount.storage_prefix: (mount, lineage.namespace.path + mount.path) for mount in mounts if not mount.is_external
     }
-
-
-def _decode_credentials(record: bytes) -> list[object]:
-    with suppress(msgspec.DecodeError):  # an index entry or a reservation is plain text
-        return list(_iter_credentials(msgspec.msgpack.decode(record)))
-    return []
-
-
-def _iter_credentials(value: object) -> Iterator[object]:
-    if isinstance(value, dict):
-        for name, item in value.items():
-            yield from (item,) if name in _CREDENTIAL_FIELDS else _iter_credentials(item)
-
-
-def _describe_missing_versions(old_record: bytes | None, new_record: bytes) -> str:
-    """Return the versions of a transit key that only `new_record` has, such as "3-5", or "" if there are none."""
-    old = None if old_record is None else msgspec.msgpack.decode(old_record, type=TransitKey)
-    new = msgspec.msgpack.decode(new_record, type=TransitKey)
-    if old is None or old.id != new.id:
-        return "all"
-    first = old.latest_version + 1
-    if first >= new.latest_version:
-        return str(first) if first == new.latest_version else ""
-    return f"{first}-{new.latest_version}"

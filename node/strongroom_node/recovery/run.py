@@ -168,7 +168,8 @@ class _Recovery:
             if later_log is not None:
                 with self._open_store(_LATER_STORE_NAME, rebuilt, later_log) as later_state:
                     report |= run(repeat_revocations(state, later_state, later_log.changed))
-            run(TakeoverHold(state.barrier).start(report, self._options.now(), is_recovery=True))
+            hold = TakeoverHold(state.barrier)
+            run(hold.start(report, self._options.now(), is_recovery=True, source_index=(later_log or rebuilt).index))
             state.finish()
             return rebuilt, report, state.index
 

@@ -17,9 +17,10 @@ from strongroom_node.sites.admission import CoreSiteGate
 def get_node_info(components: Components, *, is_removed: bool = False) -> NodeInfo:
     """Return the version, storage type and cluster identity. The identity is empty while the node is sealed.
 
-    `is_on_hold` means that the cluster was migrated from Vault and an operator has not activated it yet.
+    `is_on_hold` means that the cluster is a copy that an operator has not activated yet.
     """
     cluster = {} if components.barrier.is_sealed else components.settings.read("cluster")
+    hold = components.takeover_hold
     return NodeInfo(
         version=PRODUCT_VERSION,
         build_date="",
@@ -27,7 +28,7 @@ def get_node_info(components: Components, *, is_removed: bool = False) -> NodeIn
         cluster_name=cluster.get("name", ""),
         cluster_id=cluster.get("id", ""),
         is_removed=is_removed,
-        is_on_hold=not components.barrier.is_sealed and components.takeover_hold.is_on_hold(),
+        is_on_hold=hold.find_restored_snapshot() is not None if components.barrier.is_sealed else hold.is_on_hold(),
     )
 
 

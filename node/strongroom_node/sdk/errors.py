@@ -132,12 +132,17 @@ class NamespaceLocked(Unavailable):
 class ClusterOnHold(Unavailable):
     """The request would change an external system, but the cluster is on hold.
 
-    The hold lasts from a takeover (the conversion of a Vault backup) or a recovery until the cluster is activated.
+    The hold lasts from a takeover (the conversion of a Vault backup), a recovery, or the restore of another cluster's
+    snapshot, until the cluster is activated.
     """
 
-    def __init__(self, *messages: str, origin: str = "takeover or recovery") -> None:
-        reason = f"this cluster is on hold after a {origin}, and does not modify external systems"
-        super().__init__(*(messages or (f"{reason} until `strongroom operator activate` ends the hold",)))
+    def __init__(self, *messages: str, origin: str = "takeover, recovery or restore") -> None:
+        default = (
+            f"this cluster is on hold after a {origin}, and does not modify external systems until"
+            " `strongroom operator activate` or `vault write -f sys/takeover/activate` ends the hold;"
+            " its backups are paused too"
+        )
+        super().__init__(*(messages or (default,)))
 
 
 class NoActiveNode(Unavailable):

@@ -99,9 +99,9 @@ async def _revoke_tokens(components: Components, revocations: LostRevocations) -
     def was_revoked(key: str) -> bool:
         entry = components.tokens.get_stored(key)
         is_stored = entry is not None
-        while entry is not None and entry.parent and entry.parent not in expired:
+        while expired and entry is not None and entry.parent and entry.parent not in expired:
             entry = components.tokens.get_stored(entry.parent)
-        return is_stored and (entry is None or not entry.parent)
+        return is_stored and (not expired or entry is None or not entry.parent)
 
     async for key in iter_yielding(revocations.tokens_revoked_without_children):
         if was_revoked(key):

@@ -129,7 +129,7 @@ PATHS = (
         "takeover",
         read=read_takeover,
         reaches=Reach.CHECKED_BY_HANDLER,
-        help="Show whether a takeover or a recovery is on hold, and its report.",
+        help="Show whether a takeover, a recovery or a restore is on hold, and its report.",
     ),
     Path(
         "takeover/activate",
@@ -137,7 +137,7 @@ PATHS = (
         sudo=True,
         on_secondary=OnSecondary.NO_REDIRECT,
         reaches=Reach.OWN_OBJECTS,
-        help="End the hold after a takeover or recovery, allowing changes to external systems. This cannot be undone.",
+        help="End the cluster's hold, allowing changes to external systems. This cannot be undone.",
     ),
     Path(
         "takeover/activate/{mount+}",

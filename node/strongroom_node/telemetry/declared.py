@@ -204,7 +204,7 @@ DECLARED: Final = (
     MetricDeclaration(
         "core.mount_table.num_entries", "gauge", "Entries in the mount tables", ("cluster", "local", "type")
     ),
-    MetricDeclaration("core.on_hold", "gauge", "1 after a migration from Vault, until the cluster is activated"),
+    MetricDeclaration("core.on_hold", "gauge", "1 while the cluster is on hold, until it is activated"),
     MetricDeclaration("core.open_namespaces", "gauge", "Namespaces other than root that the core process has open"),
     MetricDeclaration("core.recovery_keys_missing", "gauge", "1 while a cluster with auto-unseal has no recovery keys"),
     MetricDeclaration("core.replication.dr.primary", "gauge", "1 on a DR primary"),

@@ -70,7 +70,7 @@ class Staging:
         file.write_bytes(data)
         draft = create_staged_draft(self.directory, "built")
         try:
-            return unpack_archive(
+            unpacked = unpack_archive(
                 file,
                 draft,
                 RestoreContext(root, index, **options),
@@ -78,9 +78,11 @@ class Staging:
                 is_forced=is_forced,
                 unwrap_root_key=lambda _get: seal_key,
             )
+            draft.finish()
         except BaseException:
             draft.close()
             raise
+        return unpacked
 
     def open(self):
         return LMDBBackend(self.directory / "built" / "live", read_only=True)

@@ -17,6 +17,7 @@ LOCAL = {
     *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier", "recovery-public-key"),
     *("drill-recovery", "raft/departures", "raft/drill-markers", "raft/roll-lock", "raft/snapshot-download"),
     *("raft/", "raft/authorities", "raft/nodes/", "raft/snapshot-auto/", "raft/snapshot-status/"),
+    *("recovery-hold", "raft/restore-discarded"),
     *("raft/log-archive/", "raft/snapshot-series", "raft/verify/", "raft/verify/check", "raft/verify/result"),
 }
 SHARED = {

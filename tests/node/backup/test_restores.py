@@ -47,6 +47,6 @@ async def test_restore_replaces_corrupt_records(tmp_path, prefix):
         assert records
         # Another index invalidates the cached value.
         node.store.backend.apply([(key, INDEX.pack(0) + record[INDEX.size : -1]) for key, record in records])
-        await node.restore(snapshot)
+        await node.restore(snapshot, exact=prefix == b"namespaces/id/")
         assert await node.request("read", "sys/namespaces/team")
         assert (await node.settle())["recovery_result"] == "good"

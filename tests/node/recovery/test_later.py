@@ -8,6 +8,7 @@ from support.harness.namespaces import Accounts, create_namespaces, create_token
 from support.harness.polling import wait_until
 from support.takeover.recovery import SECRET
 
+from strongroom_node.engines.aws.static_roles import STATIC_ROLES, StaticIAMRole
 from strongroom_node.namespaces.deletion import advance_deletion
 from strongroom_node.sdk.errors import PermissionDenied
 
@@ -68,7 +69,35 @@ async def test_later_lease_is_revoked_at_activation_and_one_without_a_mount_is_l
         await wait_until(lambda: accounts.existing == {earlier, stranded})
 
 
-async def test_report_names_changed_credentials_and_missing_key_versions_unless_a_policy_denies_them(rig):
+async def store_static_role(node, username: str) -> None:
+    view = node.store.barrier.view(node.core.components.mounts.get("aws/").storage_prefix)
+    with view.transaction() as tx:
+        STATIC_ROLES.put(
+            tx, "replaced", None, StaticIAMRole(username=username, rotation_period=60, secret_key=username)
+        )
+    await tx.commit()
+
+
+async def test_user_and_secret_id_that_were_deleted_later_never_work_on_hold(rig):
+    async with rig.run_source() as old:
+        write = partial(old.request, "update")
+        for kind in ("approle", "userpass"):
+            await write(f"sys/auth/{kind}", type=kind)
+        await write("auth/userpass/users/ann", password=SECRET)
+        await write("auth/approle/role/app", role_id="app")
+        destroyed, kept = [(await write("auth/approle/role/app/secret-id")).data["secret_id"] for _ in range(2)]
+        index = await old.put("a")
+        await old.request("delete", "auth/userpass/users/ann")
+        await write("auth/approle/role/app/secret-id/destroy", secret_id=destroyed)
+        await old.archive()
+    await rig.recover(f"-to-index={index}")
+    async with rig.run_recovered(old) as new:
+        assert await new.expect_error("update", "auth/userpass/login/ann", password=SECRET)
+        assert await new.expect_error("update", "auth/approle/login", role_id="app", secret_id=destroyed)
+        assert await new.request("update", "auth/approle/login", role_id="app", secret_id=kept)
+
+
+async def test_later_rotations_are_kept_and_the_report_names_missing_keys_unless_a_policy_denies_them(rig):
     async with rig.run_source() as old:
         write = partial(old.request, "update")
         for path, kind in (("transit", "transit"), ("aws", "aws"), ("aws2", "aws"), ("kv", "kv-v2")):
@@ -79,27 +108,28 @@ async def test_report_names_changed_credentials_and_missing_key_versions_unless_
             await write(f"{path}/config/root", access_key="AKIA1", secret_key=SECRET)
         rules = 'path "*" { capabilities = ["read"] }\npath "kv/*" { capabilities = ["deny"] }'
         reader = await create_token(old, "", rules)
+        await store_static_role(old, "first")
         index = await old.put("a")
         for path in ("transit/keys/rotated/rotate", "transit/keys/rotated/rotate", "transit/keys/created"):
             await write(path)
         await write("transit/keys/tuned/config", deletion_allowed=True)
         await write("aws/config/root", access_key="AKIA2", secret_key=SECRET + "2")
         await write("aws2/config/root", access_key="AKIA1", secret_key=SECRET, region="eu-west-1")
+        await store_static_role(old, "second")
         await write("kv/data/board", data={"a": SECRET})
         await old.archive()
     code, out, _ = await rig.command(f"-to-index={index}")
-    assert (code, "\n  transit/keys/rotated (versions: 2-3)\n" in out, "\n  kv/board (written)\n" in out) == (
+    assert (code, "\n  transit/keys/created (versions: all)\n" in out, "\n  kv/board (written)\n" in out) == (
         2,
         True,
         True,
     )
     report = await rig.recover(f"-to-index={index}")
-    assert report["rotated_credentials"] == [{"path": "aws/config/root"}]
-    assert report["missing_keys"] == [
-        {"path": "transit/keys/created", "versions": "all"},
-        {"path": "transit/keys/rotated", "versions": "2-3"},
-    ]
+    assert report["rotated_credentials"] == [{"path": "aws/static-roles/replaced"}]
+    assert report["missing_keys"] == [{"path": "transit/keys/created", "versions": "all"}]
     async with rig.run_recovered(old) as new:
+        assert (await new.request("read", "aws/config/root")).data["access_key"] == "AKIA2"
+        assert (await new.request("read", "transit/keys/rotated")).data["latest_version"] == 3
         assert (await new.request("read", "sys/takeover")).data["later_changes"] == report["later_changes"]
         changes = (await new.request("read", "sys/takeover", token=reader)).data["later_changes"]
         assert changes == [change for change in report["later_changes"] if not change["path"].startswith("kv/")]

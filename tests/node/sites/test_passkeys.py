@@ -56,7 +56,8 @@ async def test_only_the_primary_issues_and_accepts_challenges_and_a_promotion_ke
     assert (await ann.log_in()).client_token
 
 
-async def test_passkey_whose_counter_is_ahead_of_a_restored_snapshot_logs_in(tmp_path):
+@pytest.mark.parametrize("exact", [False, True])
+async def test_passkey_whose_counter_is_ahead_of_a_restored_snapshot_logs_in(tmp_path, exact):
     async with running_raft_node(tmp_path) as node:
         party = await RelyingParty(SiteClient(node)).set_up()
         ann = await party.add_person("ann")
@@ -67,7 +68,7 @@ async def test_passkey_whose_counter_is_ahead_of_a_restored_snapshot_logs_in(tmp
         login_id = await ann.start_login()
         assertion = await ann.sign("login", mfa_request_id=login_id)
         assert (await ann.validate(login_id, assertion)).client_token
-        await node.request("update", SNAPSHOT, upload=Body(archive))
-        with pytest.raises(PermissionDenied, match="not issued"):
+        await node.request("update", SNAPSHOT, upload=Body(archive), exact=exact)
+        with pytest.raises(PermissionDenied, match="not issued" if exact else "sign count"):
             await ann.validate(await ann.start_login(), assertion)
         assert (await ann.log_in()).client_token

@@ -51,7 +51,9 @@ async def test_a_restore_does_not_undo_an_acknowledged_demotion_or_revocation(pa
         return await install(draft)
 
     monkeypatch.setattr(target, "restore", install_later)
-    restoring = asyncio.create_task(east.request("update", SNAPSHOT, upload=Body(snapshot)))
+    restoring = asyncio.create_task(
+        east.request("update", SNAPSHOT, upload=Body(snapshot), exact=True)
+    )  # others pause all writes
     await is_staged.wait()
     try:
         assert "being restored" in await east.reject_dr("primary/revoke-secondary", id="west")

@@ -1,4 +1,4 @@
-"""`operator activate`: end the hold after a recovery or a takeover."""
+"""`operator activate`: end the hold after a recovery, a takeover or a restore."""
 
 from typing import Final
 
@@ -50,7 +50,7 @@ def _read_hold(context: Context) -> Body:
     except CommandFailed as error:
         if error.is_not_found:
             raise CommandFailed(
-                "This cluster is not on hold: no recovery or takeover created it. Check VAULT_ADDR."
+                "This cluster is not on hold: no recovery, takeover or restore created it. Check VAULT_ADDR."
             ) from error
         if error.status != 403:
             raise
@@ -78,8 +78,9 @@ def _list_mount_steps(mount: str) -> list[str]:
 
 ACTIVATE: Final = Command(
     "[options]",
-    """Ends the hold after "operator recover" or "operator takeover". On hold, the cluster serves
-clients, but revokes and rotates none of the old cluster's credentials, and uploads no backup.
+    """Ends the hold after "operator recover", "operator takeover", or the restore of another cluster's
+snapshot. On hold, the cluster serves clients, but revokes and rotates none of the old cluster's
+credentials, and uploads no backup.
 
 Activation cannot be undone. First stop the old cluster for good, and never activate a rehearsal.
 

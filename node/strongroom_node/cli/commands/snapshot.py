@@ -30,7 +30,7 @@ DIFFERENT_UNSEAL_KEYS_NOTICE: Final = (
     'snapshot\'s keys. On each node, run: "{program} operator unseal"'
 )
 RESTORED_TOKENS_NOTICE: Final = (
-    'Tokens were restored from the snapshot too. If you have none of them, run "{program} login" or, with '
+    'Tokens that were created after the snapshot are gone. If yours no longer works, run "{program} login" or, with '
     'the snapshot\'s keys, "{program} operator generate-root -init"'
 )
 _META_LABELS: Final = {"created": "taken at", "cluster_name": "from cluster", "index": "at index"}
@@ -113,6 +113,7 @@ def _verify_snapshot_file(path: str, progress: ProgressLine, counter: KeyCounter
 def _restore_snapshot(context: Context) -> int:
     path = _require_path(context, "Snapshot file name is required")
     suffix = "snapshot-force" if context.flags.get_bool("force") else "snapshot"
+    query = {"exact": "true"} if context.flags.get_bool("exact") else None
     try:
         with open(path, "rb") as file, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
             meta = read_meta(file)
@@ -120,7 +121,7 @@ def _restore_snapshot(context: Context) -> int:
             upload: Any = track_upload(file, progress, "The cluster is restoring the snapshot")
             client = context.create_client()
             response = client.open(
-                "PUT", f"sys/storage/raft/{suffix}", upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
+                "PUT", f"sys/storage/raft/{suffix}", upload, query, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
             )
             response.close()
     except DryRun:
@@ -221,12 +222,18 @@ To schedule backups, see "operator backup".""",
 )
 RESTORE: Final = Command(
     "[options] FILE",
-    """Restores a snapshot, which replaces all data in storage.
+    """Restores a snapshot, which replaces all data in storage. Revoked credentials, deleted people,
+changed passwords and locks stay so. Another cluster's snapshot starts on hold.
 
     $ vault operator raft snapshot restore backup.snap""",
     _restore_snapshot,
     flags=(
         FORMAT,
+        Flag(
+            "exact",
+            "Also undo the revocations, deletions of people, password changes and locks since the snapshot.",
+            kind="bool",
+        ),
         Flag(
             "force",
             "Restore a snapshot of any cluster, with its own seals and key holders instead of the current ones.",

@@ -124,7 +124,7 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
         rows += [("Cluster Name", format_cell("cluster_name")), ("Cluster ID", format_cell("cluster_id"))]
     if status.get("removed_from_cluster"):
         rows.append(("Removed From Cluster", "true"))
-    if status.get("on_hold"):  # converted from a Vault backup, and not yet activated by an operator
+    if status.get("on_hold"):
         rows.append(("On Hold", "true (no carried credential is changed until operator activate)"))
     rows.append(("HA Enabled", format_cell("ha_enabled")))
     if status.get("ha_enabled") and not status.get("sealed"):

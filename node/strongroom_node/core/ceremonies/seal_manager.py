@@ -34,6 +34,11 @@ from strongroom_storage.seal.shares import decode_share
 
 log = structlog.get_logger("core")
 
+_HOLD_WARNING = (
+    "This cluster is a copy on hold: it revokes and rotates none of the old cluster's external credentials, and its"
+    " backups are paused. Only if the old cluster is stopped for good, run: vault write -f sys/takeover/activate"
+)
+
 JOIN_TIMEOUT_SECONDS = 30.0
 """How long the last unseal request waits for a joining node's data.
 
@@ -258,8 +263,8 @@ class SealManager:
             status |= {"cluster_name": node_info.cluster_name, "cluster_id": node_info.cluster_id}
         if node_info.is_removed:
             status["removed_from_cluster"] = True
-        if node_info.is_on_hold:  # the cluster imported a Vault cluster's data, and is not activated yet
-            status["on_hold"] = True
+        if node_info.is_on_hold:
+            status |= {"on_hold": True, "warnings": [_HOLD_WARNING]}  # Vault's CLI shows only the warnings
         status["recovery_seal"] = self.uses_auto_unseal
         if self.uses_auto_unseal:
             status["recovery_seal_type"] = "shamir"

@@ -27,11 +27,11 @@ from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.signer import to_issued_certificate
 from strongroom_node.engines.pki.x509.validity import format_timestamp
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, RequestError
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
-from strongroom_storage.view import StorageView
 
 _ALREADY_EXPIRED: Final = (
     "certificate with serial {} already expired; refusing to add to CRL. Enable 'AllowExpiredCertRevocation' to allow "
@@ -176,7 +176,7 @@ async def repeat_revocations(engine: PKIEngine, exported: Iterable[tuple[str, by
     keys, so that no HSM is needed here.
     """
     pending_keys = []
-    for serial, packed, der in exported:
+    async for serial, packed, der in iter_time_sliced(exported):
         revocation = records.decode_revocation(packed)
         with engine.view.transaction() as tx:
             if tx.get(REVOKED_PREFIX + serial) is None:
@@ -204,16 +204,6 @@ def export_crl_number(packed: bytes) -> int:
         with suppress(msgspec.DecodeError):
             return decode(packed).number
     return 0
-
-
-def read_crl_numbers(view: StorageView) -> dict[str, int]:
-    """Return the latest number that each CA of a mount has used, for a complete or a delta CRL."""
-    return {
-        directory.removesuffix("/"): max(
-            export_crl_number(view.get(CRL_PREFIX + directory + name) or b"") for name in ("head", "delta")
-        )
-        for directory in view.list_page(CRL_PREFIX)
-    }
 
 
 async def supersede_crl(engine: PKIEngine, ca_id: str, number: int) -> None:

@@ -167,6 +167,7 @@ class Responder(ABC):
             request = build_request(head, body, api_path[:-1], query, settings, remote)
             self._require_slash_trimming(request)
         request.upload = upload
+        request.data = request.data if upload is None else dict(request.query)  # for policies and the audit log
         connection.has_bypassed_queue = False
         if certificates:
             request.client_certificate, request.client_chain = certificates[0], certificates[1:]

@@ -102,12 +102,13 @@ SCIM_FAILING: Final = ProblemType(
 ON_HOLD: Final = ProblemType(
     "on_hold",
     "warning",
-    "The cluster is on hold after a takeover or recovery, so expired credentials are not revoked",
+    "The cluster is on hold after a takeover, recovery or restore, so expired credentials are not revoked and backups"
+    " are paused",
     'Only if it serves production and the old cluster is stopped for good, run "strongroom operator activate'
     ' -yes" (needs create, update and sudo on sys/takeover/activate). This cannot be undone.',
     Alert(
         "StrongroomOnHold",
-        "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked",
+        "the cluster is still on hold: expired credentials are not revoked, and backups are paused",
         "max by (job) (vault_core_on_hold) == 1",
         duration="1h",
     ),

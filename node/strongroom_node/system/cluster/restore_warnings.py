@@ -16,6 +16,13 @@ if TYPE_CHECKING:
 _NAMES_MAX: Final = 3
 """Maximum number of names in a warning. All warnings must fit in one response header."""
 
+FOREIGN_SNAPSHOT_WARNING: Final = (
+    "The snapshot is another cluster's, so this cluster is on hold: it revokes and rotates none of that cluster's"
+    " external credentials, and its backups are paused. Only if that cluster is stopped for good, end the hold with"
+    " `strongroom operator activate` or `vault write -f sys/takeover/activate`. Whatever was revoked there since the"
+    " snapshot is valid here."
+)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterModes:
@@ -50,14 +57,14 @@ def describe_changes(before: ClusterModes | None, after: ClusterModes) -> Iterat
         yield "A record was corrupt, so changes to audit devices, schedules, locks, sync and the hold are not listed."
         before = after
     if after.is_on_hold:
-        yield (
-            "The snapshot was saved on hold, so the cluster issues, revokes and rotates no external credential until"
-            " you run `operator activate`."
+        subject = (
+            "The cluster is still on hold, so it"
+            if before.is_on_hold
+            else "The snapshot was saved on hold, so the cluster"
         )
+        yield f"{subject} revokes and rotates no earlier external credential until you run `operator activate`."
         if any(schedule.has_series for schedule in after.schedules.values()):
             yield "Until then, it uploads no backup."
-    elif before.is_on_hold:
-        yield "The snapshot has ended the hold: the cluster now revokes and rotates external credentials."
     if before.is_sync_disabled != after.is_sync_disabled:
         yield f"Secret sync is now {'disabled' if after.is_sync_disabled else 'enabled'} (sys/sync/config)."
     yield from _describe_names(

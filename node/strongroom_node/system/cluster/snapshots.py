@@ -1,21 +1,24 @@
 """`sys/storage/raft/snapshot`: save, verify and restore snapshots of the cluster's state."""
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
 
 from strongroom_node.backup.services import SnapshotServices
+from strongroom_node.backup.snapshots.restorer import RestoreJob
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
+from strongroom_node.restore.amendment import Amendment
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
+from strongroom_node.sdk.fields import Bool
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
-from strongroom_node.system.cluster.restore_crls import PublishedCRLs
 from strongroom_node.system.cluster.restore_warnings import (
+    FOREIGN_SNAPSHOT_WARNING,
     describe_changes,
     describe_key_changes,
     describe_schedule_changes,
@@ -60,22 +63,27 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
     snapshot_services = require_snapshot_support(engine)
     if request.upload is None:
         raise BadRequest("no snapshot provided: send it as the request body")
+    snapshot_services.restorer.require_active()
+    await engine.components.takeover_hold.complete_restore()  # that of a previous restore
     modes_before = None
     with suppress(FrameInvalid):  # a corrupt record may be the reason for the restore
         modes_before = await read_modes(engine.core)
     barrier = engine.components.barrier
     schedules_before = list_schedule_names(barrier.backend)
     keys_before = StoredKeys.from_backend(barrier.backend.get)
-    published_crls = PublishedCRLs(engine.core.namespaces)
+    amendment = Amendment(engine.core.namespaces, request, is_exact=request.get("exact", False))
 
-    async def record_replaced_state() -> None:
+    async def amend(job: RestoreJob) -> None:
         await snapshot_services.log_archives.flush()  # the writes that the restore discards stay recoverable
-        await published_crls.record()
+        await amendment.apply(job)
 
-    await snapshot_services.restorer.restore(request.upload, is_forced=is_forced, on_unpacked=record_replaced_state)
-    sentences = await published_crls.supersede()
-    with suppress(StorageError):  # the snapshot has other keys, so the node is sealed; its status will show a hold
-        sentences += describe_changes(modes_before, await read_modes(engine.core))
+    await snapshot_services.restorer.restore(request.upload, is_forced=is_forced, amend=amend)
+    sentences = amendment.warnings
+    if amendment.is_own_snapshot:
+        with suppress(StorageError):  # the snapshot has other keys, so the node is sealed; its status will show a hold
+            sentences += describe_changes(modes_before, await read_modes(engine.core))
+    else:
+        sentences.append(FOREIGN_SNAPSHOT_WARNING)
     sentences += describe_schedule_changes(schedules_before, list_schedule_names(barrier.backend))
     if is_forced:
         sentences += describe_key_changes(keys_before, StoredKeys.from_backend(barrier.backend.get))
@@ -93,9 +101,17 @@ async def verify_snapshot(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=msgspec.structs.asdict(await verifier.verify_upload(request.upload)))
 
 
+_RESTORE_FIELDS: Final = {
+    "exact": Bool(
+        "In the query of a restore: also undo the revocations, deletions of people, password changes and locks since"
+        " the snapshot."
+    )
+}
+
 PATHS = (
     Path(
         "storage/raft/snapshot",
+        fields=_RESTORE_FIELDS,
         read=save_snapshot,
         update=restore_snapshot,
         where=Where.LOCAL,
@@ -107,11 +123,12 @@ PATHS = (
         help="Save a snapshot of the cluster, or restore one.",
         description=(
             "A read returns the full state, encrypted as stored, as a gzipped tar archive; any node can serve it. A "
-            "write, with an archive as the request body, replaces the full state."
+            "write, with an archive as the request body, replaces the data. What was revoked since stays revoked."
         ),
     ),
     Path(
         "storage/raft/snapshot-force",
+        fields=_RESTORE_FIELDS,
         update=force_restore_snapshot,
         where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
@@ -119,7 +136,10 @@ PATHS = (
         upload=True,
         streams=True,
         help="Restore a snapshot that was taken under different keys.",
-        description="Afterwards every node is sealed, until it is unsealed with the keys of the snapshot.",
+        description=(
+            "Afterwards every node is sealed, until it is unsealed with the keys of the snapshot. Another cluster's "
+            "snapshot starts on hold, until a write to `sys/takeover/activate`."
+        ),
     ),
     Path(
         "storage/raft/snapshot-verify",

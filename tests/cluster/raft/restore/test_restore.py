@@ -50,6 +50,7 @@ async def stage(store, data, name=STAGE):
         file.write_bytes(data)
         draft = create_staged_draft(store.stages.directory, staging.UNPACKED_DRAFT)
         unpack_archive(file, draft, RestoreContext(ROOT_KEY, store.applied_index), lambda _get: None, is_forced=False)
+        draft.finish()
         file.unlink()
         return draft
 

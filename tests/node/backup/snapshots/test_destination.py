@@ -175,6 +175,9 @@ async def test_other_clusters_schedules_and_restored_copies_keep_their_snapshots
             while other.store.barrier.is_sealed or not other.core.active_duties.is_running:
                 await asyncio.sleep(0.005)
         await other.core.duties.stop()
+        await run_scheduler(other, after_seconds=7200)
+        assert bucket.objects.keys() == original_names  # on hold
+        await other.request("update", "sys/takeover/activate", token=original.token)
         for _ in range(2):
             await run_scheduler(other, after_seconds=7200)
         copy_series, series = other.auto.get_series("daily"), original.auto.get_series("daily")

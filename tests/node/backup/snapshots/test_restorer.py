@@ -12,7 +12,6 @@ from types import SimpleNamespace
 import pytest
 from support.fakes.kms import FakeKMS
 from support.harness.ceremonies import STATIC
-from support.harness.hold import start_hold
 from support.harness.polling import wait_until
 from support.harness.raft_node import Body, running_raft_node
 from support.samples.seal_sets import UNREACHABLE, combine_seals
@@ -77,21 +76,12 @@ async def test_restore_replaces_the_state_and_deletes_its_files(node, archive):
 
 
 async def restore_and_get_warning(node, archive) -> str:
-    response = await node.request("update", SNAPSHOT, upload=Body(archive))
+    response = await node.request("update", SNAPSHOT, upload=Body(archive), exact=True)
     assert response.raw.status == 204
     return response.headers["X-Strongroom-Warning"]
 
 
-async def test_restore_warns_if_it_starts_or_ends_the_takeover_hold(node):
-    await start_hold(node)
-    held = await save_snapshot(node)
-    await node.request("update", "sys/takeover/activate")
-    activated = await save_snapshot(node)
-    assert "until you run `operator activate`" in await restore_and_get_warning(node, held)
-    assert "has ended the hold" in await restore_and_get_warning(node, activated)
-
-
-async def test_restore_warns_of_changes_to_audit_devices_namespace_locks_and_secret_sync(node):
+async def test_exact_restore_warns_of_changes_to_audit_devices_namespace_locks_and_secret_sync(node):
     for name in ("locked", "open"):
         await node.request("update", f"sys/namespaces/{name}")
     earlier = await save_snapshot(node)
@@ -350,7 +340,7 @@ async def test_read_that_spans_a_restore_is_rejected(node, archive, monkeypatch)
         response = await run(request)
         if request.path == "cubbyhole/k" and not restored:
             restored = True
-            await node.cluster.restorer.restore(Body(archive), is_forced=False)
+            await node.cluster.restorer.restore(Body(archive), is_forced=False, amend=lambda _job: asyncio.sleep(0))
         return response
 
     monkeypatch.setattr(node.cluster.forwarder, "_run", run_and_restore)
@@ -480,7 +470,7 @@ async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in
     barrier.in_flight.values[restoring.SITE_STATE_KEY] = b""
     try:
         with pytest.raises(Unavailable, match="replication state is being changed"):
-            await restorer._restore(SimpleNamespace(unlink=dict), is_forced=True, on_unpacked=None)
+            await restorer._restore(SimpleNamespace(unlink=dict), is_forced=True, amend=None)
     finally:
         restorer.close()
 

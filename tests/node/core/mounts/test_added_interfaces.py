@@ -36,6 +36,7 @@ INDEPENDENT_FIELDS = {
         r"/auth/.+": "token_strictly_bind_ip",
         r"/auth/(jwt|oidc)/.+": "oidc_public_device_client callback_mode oidc_disable_confirmation poll_interval",
         r"/aws/static-roles/{}": "keys",
+        r"/sys/storage/raft/snapshot(-force)?": "exact",
         r"/database/(config|roles)/{}": "reassign_to end_sessions moved_from skip_static_role_import_rotation hide_root",
         r"/database/static-roles/{}": "skip_import_rotation password",
         r"/identity/alias.*": "custom_metadata",

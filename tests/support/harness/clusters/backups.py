@@ -98,6 +98,7 @@ class BackedUpNode(ArchivingNode):
                 await wait_until(lambda: not copy.store.barrier.is_sealed and "snapshots" in copy.core.duties)
                 await copy.stop_duties()
                 copy.node.token = self.token
+                await copy.request("update", "sys/takeover/activate")
             yield copy
         finally:
             await copy.core.stop()

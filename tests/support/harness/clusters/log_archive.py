@@ -129,9 +129,11 @@ class ArchivingNode:
         response = await self.request("read", "sys/storage/raft/snapshot")
         return b"".join([chunk async for chunk in response.stream.pieces])
 
-    async def restore(self, snapshot: bytes, *, is_forced=False) -> None:
+    async def restore(self, snapshot: bytes, *, is_forced=False, **fields) -> None:
         self.clock.advance(1)
-        await self.request("update", "sys/storage/raft/snapshot" + "-force" * is_forced, upload=Body(snapshot))
+        await self.request(
+            "update", "sys/storage/raft/snapshot" + "-force" * is_forced, upload=Body(snapshot), **fields
+        )
         await wait_until(lambda: "snapshots" in self.core.duties)
         await self.stop_duties()
 
