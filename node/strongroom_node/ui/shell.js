@@ -118,7 +118,8 @@ const HoldNotice = () =>
 	Boolean(session.seal?.on_hold) &&
 	Notice(
 		"warning",
-		"This cluster is on hold after a takeover or recovery. It revokes and rotates none of the old cluster's credentials until an operator ",
+		"This cluster is on hold after a takeover, recovery or restore. It revokes and rotates none of the old cluster's ",
+		"credentials, and its backups are paused, until an operator ",
 		listPermitted().some(({ id }) => id === "takeover")
 			? h("a", { href: link("sys/takeover") }, "activates it")
 			: "activates it",

@@ -48,25 +48,32 @@ def test_operator_schedules_a_snapshot_sees_it_verified_and_runs_a_drill(open_ta
     user.tab.check_accessibility()
 
 
-def test_snapshot_is_restored_on_a_page_that_a_standby_serves(open_tab, cluster):
+@pytest.mark.parametrize("is_exact", [False, True])
+def test_snapshot_is_restored_on_a_page_that_a_standby_serves(open_tab, cluster, is_exact):
     api = API(cluster.standbys()[0].address, cluster.token)
+    token = cluster.root(cluster.leader(), "POST", "auth/token/create", {}).body["auth"]["client_token"]
     snapshot = cluster.root(cluster.leader(), "GET", "sys/storage/raft/snapshot").raw
+    api.write("auth/token/revoke", token=token)
     api.write("sys/policies/acl/later", policy="# not saved")
     tab = open_tab(api.address)
     tab.allow("status of 50")
     tab.log_in(api.token, PAGE)
     tab.page.locator("input[type=file]").set_input_files({"name": "good.snap", "mimeType": "", "buffer": snapshot})
+    tab.page.get_by_label("Restore exactly").set_checked(is_exact)
     tab.click("Restore this snapshot")
+    expect(tab.page.get_by_role("dialog")).to_contain_text("passwords work again" if is_exact else "locks stay so")
     tab.page.get_by_label("to confirm").fill("restore")
     tab.click("Restore")
     tab.expect_status("Restored good.snap")
+    assert cluster.leader().request("GET", "auth/token/lookup-self", token=token).status == (200 if is_exact else 403)
     assert api.read("sys/policies/acl/later") is None
 
 
 def test_restore_that_needs_force_offers_it_and_shows_the_warnings(open_tab, cluster):
     api = API(cluster.standbys()[0].address, cluster.token)
+    token = cluster.root(cluster.leader(), "POST", "auth/token/create", {}).body["auth"]["client_token"]
     snapshot = cluster.root(cluster.leader(), "GET", "sys/storage/raft/snapshot").raw
-    api.write("sys/audit/later", type="file", options={"file_path": "discard"})
+    api.write("auth/token/revoke", token=token)
     tab = open_tab(api.address)
     tab.allow("status of 50", "status of 400")
     rejection = {"errors": [explain_mismatch(ArchiveKeysMismatch(is_unwrapped=True), has_auto_unseal=True)]}
@@ -80,7 +87,7 @@ def test_restore_that_needs_force_offers_it_and_shows_the_warnings(open_tab, clu
     tab.click("Restore with its own keys")
     tab.page.get_by_label("to confirm").fill("restore")
     tab.click("Restore")
-    tab.expect_status("Restored good.snap. Audit devices that the snapshot lacks are disabled")
+    tab.expect_status("Restored good.snap. These stay as they were before the restore: revoked tokens (1)")
 
 
 def test_schedule_with_a_bucket_is_added_after_its_test_fails_once_and_is_edited(open_tab, cluster):

@@ -10,12 +10,25 @@ import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
 import { refreshSeal } from "../../session.js";
+import { CheckboxField } from "./storage.js";
 
 export const SNAPSHOT = "sys/storage/raft/snapshot";
 export const VERIFY = `${SNAPSHOT}-verify`;
 export const FORCE = `${SNAPSHOT}-force`;
 const TRANSFER_TIMEOUT_MS = 3_600_000; // the server's limit for one verification
 const OTHER_KEYS = ["wrong_key", "key_required"];
+const DECISIONS_TEXT = [
+	"Revoked credentials, deleted people, changed passwords and locks stay so. ",
+	"Tokens and leases that were issued since the snapshot are revoked, except for your own token.",
+];
+const EXACT_TEXT = [
+	"Revoked credentials, deleted people and former passwords work again, and credentials that were issued since the ",
+	"snapshot are never revoked. Your own token may stop working.",
+];
+const FORCE_TEXT = [
+	" All nodes then seal, and need the keys of the snapshot. ",
+	"If it is another cluster's, its own tokens and people replace this cluster's, which then starts on hold.",
+];
 
 async function saveSnapshot(local, signal) {
 	local.isSaving = true;
@@ -30,8 +43,8 @@ async function saveSnapshot(local, signal) {
 	}
 }
 
-const upload = (path, file, signal) =>
-	send({ method: "POST", path, body: file, timeoutMs: TRANSFER_TIMEOUT_MS, signal });
+const upload = (path, file, signal, query) =>
+	send({ method: "POST", path, query, body: file, timeoutMs: TRANSFER_TIMEOUT_MS, signal });
 
 async function verifyFile(state, local, file, signal) {
 	const canVerify = state.can(VERIFY, "update");
@@ -45,11 +58,11 @@ async function verifyFile(state, local, file, signal) {
 }
 
 async function restoreFile(chosen, isForced) {
-	const { file } = chosen;
+	const { file, exact } = chosen;
 	let warnings = [];
 	async function run() {
 		try {
-			warnings = (await upload(isForced ? FORCE : SNAPSHOT, file)).warnings ?? [];
+			warnings = (await upload(isForced ? FORCE : SNAPSHOT, file, undefined, { exact: exact || null })).warnings ?? [];
 		} catch (error) {
 			// Another cluster's snapshot passes the verification if both use the same seal.
 			if (isForced || !error.message.includes("use snapshot-force")) throw error;
@@ -58,11 +71,7 @@ async function restoreFile(chosen, isForced) {
 	}
 	const isConfirmed = await confirmAction({
 		title: `Restore ${file.name}?`,
-		text: [
-			"This replaces all data of the cluster. Tokens that were revoked since the snapshot become valid again, ",
-			"and credentials that were issued since then are never revoked. Your own token may stop working.",
-			isForced && " All nodes then seal, and need the keys of the snapshot.",
-		],
+		text: ["This replaces all data of the cluster. ", exact ? EXACT_TEXT : DECISIONS_TEXT, isForced && FORCE_TEXT],
 		name: "restore",
 		action: "Restore",
 		run,
@@ -94,8 +103,13 @@ function Restore({ can }, chosen) {
 	const onclick = reportErrors(() => restoreFile(chosen, isForced));
 	return h(
 		"div",
-		null,
-		Button({ kind: "danger", onclick }, isForced ? "Restore with its own keys" : "Restore this snapshot"),
+		{ class: "stack tight" },
+		CheckboxField(chosen, "exact", "Restore exactly", "Also undoes later revocations, password changes and locks."),
+		h(
+			"div",
+			null,
+			Button({ kind: "danger", onclick }, isForced ? "Restore with its own keys" : "Restore this snapshot"),
+		),
 	);
 }
 
