@@ -14,7 +14,7 @@ from drills.history import Violation
 from drills.robustness.endpoints import KeepAliveEndpoint
 from drills.robustness.model import Rewind, Span
 from drills.robustness.site import DEADLINE_SECONDS, RAFT, Site
-from drills.robustness.traffic import TRANSIT_KEY, Traffic
+from drills.robustness.traffic import TRANSIT_KEY, Credential, Traffic
 from drills.upgrades import SCHEDULE
 from support.harness.clusters.cluster import STATIC_SEAL, Node
 from support.servers.server import BINARY, clean_environment
@@ -35,6 +35,7 @@ class Actions:
         self._record = traffic.record
         self._initial_binary = site.binary
         self._snapshot = (b"", Span(0))
+        self._credentials: list[Credential] = []
         self._backup_flags: list[str] = []
         self._archived_index = 0
 
@@ -129,15 +130,19 @@ class Actions:
             self._traffic.wait_until_served()
 
     def run_save_snapshot(self, _node: Node) -> None:
+        self._credentials = self._traffic.create_credentials()
         started_at = time.monotonic()
         archive = self._site.call("GET", f"{RAFT}/snapshot").raw
         self._snapshot = (archive, Span(started_at, time.monotonic()))
 
     def run_restore(self, _node: Node) -> None:
+        """Revoke credentials that the snapshot has, and restore it. Up to 0.9.0, they then work again."""
         archive, span = self._snapshot
+        keeps_revocations = not self._site.has_earlier_release
+        self._traffic.revoke_credentials(self._credentials)
         with self._traffic.paused():
             self._site.call("POST", f"{RAFT}/snapshot", archive)
-            self._record.rewinds.append(Rewind(span.started_at, time.monotonic(), span.ended_at))
+            self._record.rewinds.append(Rewind(span.started_at, time.monotonic(), span.ended_at, keeps_revocations))
 
     def run_peers_json(self, survivor: Node) -> None:
         """Lose two nodes, and recover the third. The lost nodes return with their data, and then join again empty."""

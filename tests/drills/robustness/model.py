@@ -1,7 +1,7 @@
 """What the clients and the operator saw in a run, and the checks of it. No I/O.
 
 Registers are KV secrets that are overwritten. Facts are created once and revoked at most once: a secret exists, a token
-has access, a ciphertext decrypts. All times are of one monotonic clock.
+has access, a ciphertext decrypts, a login succeeds. All times are of one monotonic clock.
 """
 
 import math
@@ -89,6 +89,7 @@ class Rewind:
     keeps_until: float
     completed_at: float
     discards_from: float = math.inf
+    keeps_revocations: bool = False
 
     def may_discard(self, request: Span | Operation) -> bool:
         return request.ended_at >= self.keeps_until and request.started_at < self.completed_at
@@ -209,7 +210,7 @@ def _check_rewound_register(done: Sequence[Operation], rewinds: Sequence[Rewind]
 
 
 def check_facts(record: Record) -> None:
-    """Check that no fact was lost or revived, except by an earlier rewind."""
+    """Check that no fact was lost or revived, except by an earlier rewind. A restore revives nothing."""
     for observation in record.observations:
         fact = observation.fact
         span = observation.span
@@ -218,7 +219,7 @@ def check_facts(record: Record) -> None:
             may_be_revoked = fact.revocation and fact.revocation.started_at < span.ended_at
             if _is_in_effect(fact.creation, span, rewinds) and not may_be_revoked:
                 raise Violation(f"{fact.kind} lost: {observation}")
-        elif fact.revocation and _is_in_effect(fact.revocation, span, rewinds):
+        elif fact.revocation and _is_in_effect(fact.revocation, span, [r for r in rewinds if not r.keeps_revocations]):
             raise Violation(f"{fact.kind} revived: {observation}")
         elif fact.kind != "ciphertext" and any(rewind.must_discard(fact.creation) for rewind in rewinds):
             raise Violation(f"{fact.kind} survived the restore of an earlier snapshot: {observation}")

@@ -234,10 +234,10 @@ class Site(Cluster):
         """Repeat an idempotent request until it succeeds."""
         return self.wait(lambda: self.call_once(method, path, body), f"{path} succeeds")
 
-    def mount(self, path: str, body: object) -> None:
+    def mount(self, path: str, body: object, table: str = "sys/mounts") -> None:
         def ensure_mounted() -> object:
-            mounts = self.call_once("GET", "sys/mounts").data
-            return f"{path}/" in mounts or self.call_once("POST", f"sys/mounts/{path}", body)
+            mounts = self.call_once("GET", table).data
+            return f"{path}/" in mounts or self.call_once("POST", f"{table}/{path}", body)
 
         self.wait(ensure_mounted, f"{path} is mounted")
 

@@ -81,6 +81,13 @@ def test_fact_is_lost_or_revived_only_by_a_rewind(kind, created_at, revocation, 
         model.check_facts(Record(observations=[observation], rewinds=[RESTORE]))
 
 
+@pytest.mark.parametrize("kind", ["token", "login"])
+def test_restore_that_keeps_revocations_revives_no_credential(kind):
+    observation = Observation(Fact(kind, "name", Span(1, 2), Span(21, 22)), True, "n0", Span(40, 41))
+    with expect(f"{kind} revived"):
+        model.check_facts(Record(observations=[observation], rewinds=[Rewind(10, 30, 20, keeps_revocations=True)]))
+
+
 def test_recovered_index_covers_the_writes_up_to_it_and_the_previous_rewind():
     record = Record(commits=[(5, 1), (9, 31), (10, 32), (11, 33)], rewinds=[RESTORE])
     assert [record.find_time_covered_by(index) for index in (8, 10)] == [30, 32]

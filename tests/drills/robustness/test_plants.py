@@ -23,6 +23,7 @@ EXPECTED = {
     "stale-read": ("partition step-down", STALE, ""),
     "shared-read-index": ("slow-link step-down", STALE, ""),
     "trusted-store": ("corrupt-keys change-seal", "token revived|ciphertext lost", ""),
+    "exact-restore": ("kill restore", "(token|login) revived", ""),
     "no-fence": ("peers-json", f"{EXIT}|{OUTAGE}|.*the lost nodes are fenced", r"(?s)quorum recovery.*peer connected"),
     "unsynced-journal": ("blackout", f"{OUTAGE}|{STALE}", LOST_JOURNAL),
     "exit-on-repair": ("corrupt-running step-down", EXIT, "planted exit"),

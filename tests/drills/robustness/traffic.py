@@ -34,11 +34,15 @@ DENY_POLICY = "no-payroll"
 TRANSIT_KEY = "orders"
 PAYROLL = f"{MOUNT}/data/payroll"
 NO_RESPONSE = Reply(0, {}, b"")
-ABSENT_STATUSES = {"secret": 404, "token": 403, "ciphertext": 400}
+ABSENT_STATUSES = {"secret": 404, "token": 403, "ciphertext": 400, "login": 400}
+ROLE = "auth/approle/role/app"
+
+Credential = tuple[Fact, tuple[str, str, Any]]
+"""A fact, and the request that revokes it."""
 
 
 class Traffic:
-    """Runs each client in a thread, between `start` and `close`. `sentinels` are the facts that precede all faults."""
+    """Runs each client in a thread, between `start` and `close`. `sentinels` are the facts that are tested most."""
 
     def __init__(self, site: Site, seed: int) -> None:
         self.record = Record()
@@ -180,10 +184,41 @@ class Traffic:
         reply = node.request(*probe) if fact.kind == "token" else node.request(*probe, token=self._site.token)
         return self._record_observation(fact, reply, node.name, span)
 
+    def create_credentials(self) -> list[Credential]:
+        """Create a token, a secret ID and a user."""
+        site = self._site
+        token = site.wait(self._create_token, "a token is created")
+        name = f"user-{next(self._numbers)}"
+        started_at = time.monotonic()
+        secret_id = {"secret_id": site.call("POST", f"{ROLE}/secret-id", {}).data["secret_id"]}
+        site.call("POST", f"auth/userpass/users/{name}", {"password": name})
+        span = Span(started_at, time.monotonic())
+        approle = self._add_fact(
+            "login", f"{name}-secret-id", span, "POST", "auth/approle/login", secret_id | {"role_id": "app"}
+        )
+        user = self._add_fact("login", name, span, "POST", f"auth/userpass/login/{name}", {"password": name})
+        return [
+            (token, ("POST", "auth/token/revoke", {"token": self._probes[token.name][-1]})),
+            (approle, ("POST", f"{ROLE}/secret-id/destroy", secret_id)),
+            (user, ("DELETE", f"auth/userpass/users/{name}", None)),
+        ]
+
+    def revoke_credentials(self, credentials: list[Credential]) -> None:
+        """Revoke credentials, which are then tested on every node before each action and after each round."""
+        for fact, request in credentials:
+            if fact.revocation is None:
+                self._site.wait(partial(self.observe, self._site.front, fact), f"{fact.name} is tested")
+                fact.revocation = Span(started_at := time.monotonic())
+                self._site.call(*request)
+                fact.revocation = Span(started_at, time.monotonic())
+                self.sentinels.append(fact)
+
     def _record_observation(self, fact: Fact, reply: Reply, node_name: str, span: Span) -> bool:
         if reply.status not in {200, ABSENT_STATUSES[fact.kind]}:
             return False
-        holds = reply.status == 200 and (fact.kind == "token" or f'"{_encode(fact.name)}"' in reply.raw.decode())
+        holds = reply.status == 200 and (
+            fact.kind in {"token", "login"} or f'"{_encode(fact.name)}"' in reply.raw.decode()
+        )
         self.record.observations.append(Observation(fact, holds, node_name, span))
         return True
 
@@ -192,6 +227,10 @@ class Traffic:
         site.call("POST", f"sys/config/auditing/request-headers/{ID_HEADER}", {"hmac": False})
         site.mount(MOUNT, {"type": "kv", "options": {"version": "2"}})
         site.mount("transit", {"type": "transit"})
+        for kind in ("approle", "userpass"):
+            site.mount(kind, {"type": kind}, table="sys/auth")
+            site.call("POST", f"sys/auth/{kind}/tune", {"user_lockout_config": {"lockout_disable": True}})
+        site.call("POST", ROLE, {"role_id": "app"})
         site.call("POST", PAYROLL, {"data": {"v": 0}})
         for name, capability in (("payroll", "read"), (DENY_POLICY, "deny")):
             site.call(
