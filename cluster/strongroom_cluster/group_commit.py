@@ -84,6 +84,7 @@ class GroupCommit:
         # that will be lost, or miss one that will commit because a rejected write to its key had replaced it.
         self._is_interrupted = False
         self._pause_reasons: list[str] = []
+        self._resumed = asyncio.Event()
         self._queue: deque[_QueuedWrite] = deque()
         self._queued_bytes = 0
         self._is_proposal_scheduled = False
@@ -170,6 +171,13 @@ class GroupCommit:
             yield
         finally:
             self._pause_reasons.remove(reason)
+            self._resumed.set()
+
+    async def wait_until_resumed(self) -> None:
+        """Wait until no pause is in effect."""
+        while self._pause_reasons:
+            self._resumed.clear()
+            await self._resumed.wait()
 
     def reject_queued_writes(self) -> None:
         """Reject all writes that are queued but not yet proposed, because the disk remains full."""

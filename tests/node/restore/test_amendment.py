@@ -6,7 +6,9 @@ from contextvars import Context
 import pytest
 from support.harness.clusters.restores import SNAPSHOT
 from support.harness.namespaces import EVERYTHING
+from support.harness.polling import wait_until
 
+from strongroom_node.ha import active_duties
 from strongroom_node.restore import amendment
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.token import TokenEntry
@@ -63,6 +65,23 @@ async def test_revocation_in_flight_when_writes_pause_holds(node, monkeypatch):
     monkeypatch.setattr(amendment, "revoke_leases_of_later_mounts", queue_revocation)
     await node.restore(archive)
     assert not await node.accepts(token)
+
+
+async def test_duties_start_without_a_retry_although_the_pause_outlasts_the_installation(node, monkeypatch):
+    install = node.store.log.restore
+
+    async def install_and_linger(stage_id):
+        index = await install(stage_id)
+        await wait_until(lambda: not node.core.active_duties.is_running)
+        for _ in range(100):
+            await asyncio.sleep(0)
+        return index
+
+    monkeypatch.setattr(active_duties, "RETRY_SECONDS", 3600)
+    monkeypatch.setattr(node.store.log, "restore", install_and_linger)
+    await node.restore(await node.save())
+    await wait_until(lambda: node.core.active_duties.is_running)
+    assert "expiration" in node.core.duties
 
 
 async def test_restore_is_abandoned_if_the_leadership_was_interrupted(node, monkeypatch):
