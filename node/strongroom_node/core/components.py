@@ -143,7 +143,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     services = _build_engine_services(node, scope, mounts, policies, acl_resolver, authorizers, index, tokens, wrapping)
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router.on_all_closed.append(services.external_keys.close_backends)
-    secrets = LeasedSecrets(mounts, router, node.takeover_hold)
+    secrets = LeasedSecrets(mounts, router, node.takeover_hold, now)
     leases = _build_lease_store(node, deps, index, tokens, secrets)
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, hold=secrets)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)

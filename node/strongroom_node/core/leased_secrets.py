@@ -1,9 +1,10 @@
 """Calls engines outside of requests, to revoke and renew secrets and to run due tasks."""
 
-from collections.abc import Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextvars import ContextVar
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import structlog
 
@@ -19,7 +20,20 @@ from strongroom_node.sdk.request import LeaseTerms, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
+_WARNINGS: Final[ContextVar[list[str] | None]] = ContextVar("revocation warnings", default=None)
+
 _log = structlog.get_logger("expiration")
+
+
+@contextmanager
+def collect_revocation_warnings() -> Iterator[list[str]]:
+    """Yield a list that receives the warnings of the engines that revoke secrets for the current task."""
+    warnings: list[str] = []
+    token = _WARNINGS.set(warnings)
+    try:
+        yield warnings
+    finally:
+        _WARNINGS.reset(token)
 
 
 class _SecretHandler(NamedTuple):
@@ -32,10 +46,11 @@ class _SecretHandler(NamedTuple):
 class LeasedSecrets:
     """Dispatches to the engine of a lease or a task, even if its mount has moved."""
 
-    def __init__(self, mounts: MountTable, router: Router, hold: TakeoverHold) -> None:
+    def __init__(self, mounts: MountTable, router: Router, hold: TakeoverHold, now: Callable[[], float]) -> None:
         self._mounts = mounts
         self._router = router
         self._hold = hold
+        self._now = now
 
     def is_on_hold(self) -> bool:
         """Return whether the cluster is on hold.
@@ -71,9 +86,11 @@ class LeasedSecrets:
         handler = self._find_handler(lease)
         if handler is not None and handler.secret_type.revoke is not None:
             with self._permit_if_own(lease):
-                await handler.secret_type.revoke(
-                    handler.route.engine, _build_request(Operation.REVOKE, handler.route, lease)
+                response = await handler.secret_type.revoke(
+                    handler.route.engine, self._build_revocation(handler.route, lease)
                 )
+            if response is not None and (warnings := _WARNINGS.get()) is not None:
+                warnings += response.warnings
 
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
         """Revoke leases of one mount and secret type as a batch. Return False if the engine has no batch revocation."""
@@ -84,9 +101,7 @@ class LeasedSecrets:
         if secret_type.revoke_together is None:
             return False
         with self._permit_if_own(*leases):
-            await secret_type.revoke_together(
-                route.engine, [_build_request(Operation.REVOKE, route, lease) for lease in leases]
-            )
+            await secret_type.revoke_together(route.engine, [self._build_revocation(route, lease) for lease in leases])
         return True
 
     def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
@@ -150,6 +165,9 @@ class LeasedSecrets:
                 return ", ".join(map(str, name)) if isinstance(name, list | tuple) else str(name)
         return ""
 
+    def _build_revocation(self, route: Route, lease: Lease) -> Request:
+        return _build_request(Operation.REVOKE, route, lease, is_revoked_early=lease.is_revoked_early(self._now()))
+
     def _permit_if_own(self, *leases: Lease) -> AbstractContextManager[None]:
         return permit_own_credentials() if all(map(self._hold.is_own_lease, leases)) else nullcontext()
 
@@ -166,12 +184,12 @@ class LeasedSecrets:
         return _SecretHandler(route, secret_type)
 
 
-def _build_request(operation: Operation, route: Route, lease: Lease) -> Request:
+def _build_request(operation: Operation, route: Route, lease: Lease, *, is_revoked_early: bool = False) -> Request:
     return Request(
         operation=operation,
         path=lease.path,
         mount=route.mount,
         relative=lease.path.removeprefix(lease.mount),
         secret_data=dict(lease.internal),
-        lease=LeaseTerms(lease.id, lease.issue_time, lease.ttl, lease.max_ttl, lease.renewable),
+        lease=LeaseTerms(lease.id, lease.issue_time, lease.ttl, lease.max_ttl, lease.renewable, is_revoked_early),
     )

@@ -53,8 +53,17 @@ STATIC_ROLE_CONNECTION: Final = Difference(
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
 )
+EARLY_REVOCATION: Final = Difference(
+    request="Revoke a PostgreSQL or MySQL user before its lease expires",
+    strongroom="Its sessions are terminated",
+    vault="They stay open",
+    openbao="They stay open",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
 END_SESSIONS: Final = Difference(
-    request="Revoke a database user whose connection has `end_sessions`",
+    request="The expiry of a database user whose connection has `end_sessions`",
     strongroom="Its sessions are terminated",
     vault="They stay open",
     openbao="They stay open",

@@ -1,6 +1,7 @@
 """The stored form of a lease."""
 
 import hashlib
+import math
 from typing import Any, Final
 
 import msgspec
@@ -10,6 +11,9 @@ from strongroom_storage.errors import FrameInvalid
 
 DECODE_ERRORS: Final = (FrameInvalid, msgspec.DecodeError)
 """The errors raised for a record that was corrupted on disk or through `sys/raw`."""
+
+_EXPIRY_TOLERANCE_SECONDS: Final = 1.0
+"""The times of a lease from Vault were read from its clock one after another, so they add up only approximately."""
 
 _TIMESTAMP_LENGTH: Final = 11
 _RANDOM_PART_LENGTH: Final = 17
@@ -70,7 +74,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ttl: float = 0.0
     max_ttl: float = 0.0
     expiry_limit: float = msgspec.field(name="last_moment", default=0.0)
-    """The expiry of the batch token that created the lease, which caps renewals. 0 if there is no such cap."""
+    """The cap on renewals: the expiry of the lease's batch token, or its own once its role is deleted; otherwise 0."""
     renewable: bool = False
     due: float = 0.0
     """The time of the next revocation attempt, under which the lease is indexed; 0 if it is not indexed."""
@@ -89,7 +93,8 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     batch_token_origin: tuple[str, str, str, str] | None = msgspec.field(name="batch_origin", default=None)
     """The entity ID, creation path, role and label of the batch token that created the lease; otherwise None.
 
-    They are stored here because a batch token has no record of its own.
+    They are stored here because a batch token has no record of its own. A lease that outlives the token of a deleted
+    role has them too, and so may `guest_entity`.
     """
     hold_start: float = 0.0
     """For a lease that was issued while the cluster was on hold, the start of that hold, which identifies it."""
@@ -100,6 +105,13 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def is_token(self) -> bool:
         """Return whether this is the lease of a token."""
         return not self.kind
+
+    def is_revoked_early(self, now: float) -> bool:
+        """Return whether a revocation at `now` precedes the granted expiry, or was scheduled before it."""
+        if self.intent is not None:
+            return False
+        granted_expiry = min((self.last_renewal or self.issue_time) + self.ttl, self.expiry_limit or math.inf)
+        return now < self.expire_time or self.expire_time < granted_expiry - _EXPIRY_TOLERANCE_SECONDS
 
     def __repr__(self) -> str:
         """Omit the engine's internal data."""

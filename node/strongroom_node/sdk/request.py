@@ -88,6 +88,8 @@ class LeaseTerms(NamedTuple):
     ttl: float = 0.0
     max_ttl: float = 0.0
     renewable: bool = False
+    is_revoked_early: bool = False
+    """Whether the lease is being revoked before its expiry."""
 
 
 class Call(msgspec.Struct):

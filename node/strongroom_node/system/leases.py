@@ -5,17 +5,18 @@ activates it. Until then, a revocation that would change one is queued, and `rev
 """
 
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from strongroom_node.core.leased_secrets import collect_revocation_warnings
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, PolicyDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Text
 from strongroom_node.sdk.path import Exposure, Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.response import Response, build_warning_response, listing
 from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_node.tokens.engine import TIDY_RUNNING, TIDY_STARTED
 from strongroom_node.tokens.responses import format_timestamp
@@ -26,6 +27,9 @@ if TYPE_CHECKING:
 
 IRREVOCABLE_LIST_LIMIT_DEFAULT: Final = 10_000
 """Default limit for a listing of irrevocable leases."""
+
+_REPORTED_WARNINGS_MAX: Final = 5
+"""Warnings that a response repeats. They are in a header, which some proxies limit to 4 KiB."""
 
 TRUNCATED_WARNING: Final = (
     "Command halted because many irrevocable leases were found. To emit the entire list, re-run the command with "
@@ -86,8 +90,7 @@ async def revoke_lease(engine: "SystemEngine", request: Request) -> Response | N
     lease_id = _parse_lease_id(request)
     if request.get("sync", True):
         with suppress(ClusterOnHold):
-            await engine.components.leases.revoke(lease_id)
-            return None
+            return await _report_warnings(engine.components.leases.revoke(lease_id))
     await engine.components.leases.schedule_revocation(lease_id)
     return _build_queued_response(engine)
 
@@ -97,10 +100,18 @@ async def revoke_prefix(engine: "SystemEngine", request: Request) -> Response | 
     prefix = _parse_prefix(request)
     if request.get("sync", True):
         with suppress(ClusterOnHold):
-            await engine.components.leases.revoke_prefix(prefix)
-            return None
+            return await _report_warnings(engine.components.leases.revoke_prefix(prefix))
     await engine.components.leases.revoke_prefix(prefix, sync=False)
     return _build_queued_response(engine)
+
+
+async def _report_warnings(revocation: Awaitable[None]) -> Response | None:
+    """Wait for a revocation, and return its engines' warnings in a 204, which Vault's clients expect."""
+    with collect_revocation_warnings() as warnings:
+        await revocation
+    if len(warnings) > _REPORTED_WARNINGS_MAX:
+        warnings[_REPORTED_WARNINGS_MAX:] = [f"{len(warnings) - _REPORTED_WARNINGS_MAX} more are in the server's log"]
+    return build_warning_response("; ".join(warnings)) if warnings else None
 
 
 def _build_queued_response(engine: "SystemEngine") -> Response:

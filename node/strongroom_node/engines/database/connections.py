@@ -79,7 +79,7 @@ FIELDS: Final[Mapping[str, Field]] = {
     "reassign_to": Text(
         "Database role that takes ownership of revoked users' objects. If empty, the locked user keeps them."
     ),
-    "end_sessions": Bool("Whether revocation terminates all of a user's sessions, even those without privileges."),
+    "end_sessions": Bool("Whether a lease's expiry also terminates its sessions, and a revocation fails if it cannot."),
     "moved_from": StringList(
         "Previous servers, as host:port. "
         "A user created on one of them is considered revoked if it does not exist on the current server."

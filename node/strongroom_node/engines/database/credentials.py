@@ -1,11 +1,13 @@
 """Dynamic credentials: create, renew and revoke leased database users."""
 
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from operator import methodcaller
 from typing import Any, Final
+
+import structlog
 
 from strongroom_node.engines.database import external_users
 from strongroom_node.engines.database.database import REVOCATION_TIMEOUT_SECONDS, Database
@@ -59,6 +61,8 @@ _OWNERSHIP_MARK_KEY: Final = "mark"
 
 The key is set only if the username is not random, and is removed once the user has been created.
 """
+
+_log = structlog.get_logger("database")
 
 
 def format_expiration(expires_at: float) -> str:
@@ -238,15 +242,20 @@ async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: 
 
 
 async def _revoke_user(engine: DatabaseEngine, request: Request) -> Response | None:
-    await _revoke_users(engine, [request])
-    return None
+    return Response(warnings=await _remove_users(engine, [request]))
 
 
 async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> None:
-    """Revoke users, in one batch per connection where possible."""
+    await _remove_users(engine, requests)
+
+
+async def _remove_users(engine: DatabaseEngine, requests: Sequence[Request]) -> list[str]:
+    """Remove users, in one batch per connection where possible. Return warnings about their open sessions."""
+    warnings = []
     by_connection: dict[str, list[dict[str, Any]]] = {}
     for request in requests:
-        by_connection.setdefault(request.secret_data["db_name"], []).append(request.secret_data)
+        user = {**request.secret_data, "is_early": request.lease is not None and request.lease.is_revoked_early}
+        by_connection.setdefault(user["db_name"], []).append(user)
     for connection, users in by_connection.items():
         if engine.get_config(connection, include_deleted=True).is_external:
             for user in users:
@@ -264,14 +273,15 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
             if database.plugin.can_share_session(removal.change) and not _is_on_other_server(database, user):
                 batch.append((user, removal))
             else:
-                await _remove_batch(engine, connection, database, [(user, removal)])
+                warnings += await _remove_batch(engine, connection, database, [(user, removal)])
         if batch:
-            await _remove_batch(engine, connection, database, batch)
+            warnings += await _remove_batch(engine, connection, database, batch)
+    return warnings
 
 
 async def _remove_batch(
     engine: DatabaseEngine, connection: str, database: Database, batch: Sequence[tuple[dict[str, Any], UserRemoval]]
-) -> None:
+) -> list[str]:
     async with database.open_write_session(REVOCATION_TIMEOUT_SECONDS) as execute:
         for user, _ in batch:
             username = user["username"]
@@ -287,12 +297,29 @@ async def _remove_batch(
                     f"{','.join(database.hosts)}: restore the old "
                     f"connection_url to revoke it, or write moved_from={hosts} if that server is no longer in use"
                 )
-        await execute(OPERATION_REVOKE, lambda session: session.delete_users([removal for _, removal in batch]))
+        reasons = await execute(OPERATION_REVOKE, lambda session: session.delete_users([each for _, each in batch]))
+    warnings = report_open_sessions(engine, connection, reasons)
     with engine.view.transaction() as tx:
         delete_user_entries(
             tx, connection, [user["username"] for user, _ in batch if _is_owned_by_lease(tx, connection, user)]
         )
     await tx.commit()
+    return warnings
+
+
+def report_open_sessions(engine: DatabaseEngine, connection: str, reasons: Mapping[str, str] | None) -> list[str]:
+    """Log the result of `DatabaseSession.delete_users`, and return it as warnings."""
+    warnings = []
+    for username, reason in (reasons or {}).items():
+        _log.warning(
+            "sessions of a revoked user may still be open",
+            mount=engine.system.namespace.path + engine.mount.path,
+            connection=connection,
+            user=username,
+            reason=reason,
+        )
+        warnings.append(f"{username} is revoked, but may still have sessions; end them in the database: {reason}")
+    return warnings
 
 
 def _is_on_other_server(database: Database, user: dict[str, Any]) -> bool:
@@ -320,7 +347,12 @@ async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[
     config = database.config
     reassign_to = user["reassign_to"] or config.reassign_to
     return UserRemoval(
-        change, user.get(_OWNERSHIP_MARK_KEY, ""), reassign_to, config.end_sessions, user.get("database", "")
+        change,
+        user.get(_OWNERSHIP_MARK_KEY, ""),
+        reassign_to,
+        config.end_sessions,
+        user.get("database", ""),
+        is_early=user["is_early"],
     )
 
 

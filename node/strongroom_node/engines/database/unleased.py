@@ -3,6 +3,7 @@
 from os.path import commonprefix
 from typing import Final
 
+from strongroom_node.engines.database.credentials import report_open_sessions
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import UserChange, UserRemoval
@@ -14,7 +15,7 @@ from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.response import Response, build_warning_response, listing
 
 USERS_MAX: Final = 10_000
 
@@ -60,6 +61,7 @@ def _has_orphaned_entry(engine: DatabaseEngine, connection: str, name: str) -> b
 async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Response | None:
     connection, name = request.fields["connection"], request.fields["name"]
     database = engine.get_database(connection, include_deleted=True)
+    warnings = []
     if name in await _find_unleased_users(engine, connection, database):
         config = database.config
         removal = UserRemoval(
@@ -67,15 +69,17 @@ async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Res
             reassign_to=config.reassign_to,
             ends_sessions=config.end_sessions,
             mark_prefix=engine.mark_prefix,
+            is_early=True,
         )
         async with database.open_write_session() as execute:
-            await execute(OPERATION_REVOKE, lambda session: session.delete_users([removal]))
+            reasons = await execute(OPERATION_REVOKE, lambda session: session.delete_users([removal]))
+        warnings = report_open_sessions(engine, connection, reasons)
     elif not _has_orphaned_entry(engine, connection, name):
         raise BadRequest(f"{name} was not created by this mount, or still has a lease")
     with engine.view.transaction() as tx:
         delete_user_entries(tx, connection, [name])
     await tx.commit()
-    return None
+    return build_warning_response("; ".join(warnings)) if warnings else None
 
 
 _CONNECTION = {"connection": Text("Name of the connection.")}

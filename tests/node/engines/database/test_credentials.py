@@ -91,12 +91,13 @@ async def test_user_is_not_committed_before_its_write_ahead_lease_intent_is_stor
     assert run_sql(USERS) == []
 
 
-async def test_end_sessions_terminates_the_sessions_of_a_revoked_user(node, run_sql, postgres):
+async def test_end_sessions_terminates_the_sessions_of_an_expired_user(node, run_sql, postgres):
     await connect(node, postgres.address, end_sessions=True)
     lease = await node.request("read", "database/creds/readonly")
     account = f"{lease.data['username']}:{lease.data['password']}"
     with closing(psycopg2.connect(f"postgresql://{account}@{postgres.address}/app")) as session:
-        await revoke(node, lease)
+        node.time += 3601
+        await revoke_all_due(node.core.components.expiration)
         with pytest.raises(psycopg2.OperationalError):
             session.cursor().execute("SELECT 1")
 

@@ -1,11 +1,12 @@
 """The MySQL plugin against MariaDB, which commits each statement separately."""
 
 import re
-from contextlib import closing
+from contextlib import closing, nullcontext
 from uuid import uuid4
 
 import pymysql
 import pytest
+from structlog.testing import capture_logs
 from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 from support.samples.certificates import SampleCA
@@ -177,6 +178,53 @@ async def test_revocation_with_end_sessions_reports_missing_admin_privileges(nod
         await node.request("update", "sys/leases/revoke", **revocation)
         with pytest.raises(pymysql.OperationalError):
             session.query("SELECT sleep(30)")
+
+
+def open_session(mariadb, lease):
+    account = {"user": lease.data["username"], "password": lease.data["password"]}
+    return closing(pymysql.connect(host="127.0.0.1", port=mariadb.port, **account))
+
+
+async def grant_session_privileges(node, mariadb, count=2):
+    for privilege in ("PROCESS", "CONNECTION ADMIN" if isinstance(mariadb, MariaDB) else "CONNECTION_ADMIN")[:count]:
+        fetch_rows(mariadb, f"GRANT {privilege} ON *.* TO maker@'%'")
+    await node.request("update", "database/reset/my")
+
+
+@pytest.mark.parametrize("end", ["sync", "queued", "prefix", "token", "expiry"])
+async def test_sessions_end_unless_the_lease_expires(node, mariadb, limited_admin, end):
+    await grant_session_privileges(node, mariadb)
+    token = (await node.request("update", "auth/token/create")).auth.client_token
+    lease = await node.request("read", "database/creds/app", token)
+    with open_session(mariadb, lease) as session:
+        if end == "expiry":
+            node.time += 3601
+        elif end == "token":
+            await node.request("update", "auth/token/revoke", token=token)
+        elif end == "prefix":
+            await node.request("update", "sys/leases/revoke-prefix/database/creds/app")
+        else:
+            await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=end == "sync")
+        await revoke_all_due(node.core.components.expiration)
+        assert list_dynamic_users(mariadb) == []
+        with nullcontext() if end == "expiry" else pytest.raises(pymysql.OperationalError):
+            session.query("SELECT sleep(0.5)")
+
+
+@pytest.mark.parametrize(("privilege_count", "reason"), [(0, "cannot list sessions"), (1, "cannot kill the sessions")])
+@pytest.mark.parametrize("path", ["revoke/{}", "revoke-prefix/database/creds/app"])
+async def test_user_is_dropped_and_sessions_are_reported_without_the_privileges(
+    node, mariadb, limited_admin, path, privilege_count, reason
+):
+    await grant_session_privileges(node, mariadb, privilege_count)
+    lease = await node.request("read", "database/creds/app")
+    with open_session(mariadb, lease), capture_logs() as logs:
+        response = await node.request("update", "sys/leases/" + path.format(lease.secret.lease_id))
+    (warning,) = response.warnings
+    assert all(text in warning for text in (lease.data["username"], reason, "PROCESS and CONNECTION_ADMIN"))
+    assert [entry["user"] for entry in logs if "still be open" in entry["event"]] == [lease.data["username"]]
+    assert list_dynamic_users(mariadb) == []
+    await node.expect_error("update", "sys/leases/lookup", lease_id=lease.secret.lease_id)
 
 
 async def test_account_is_locked_if_the_revocation_statements_fail(node, mariadb):

@@ -1,6 +1,6 @@
 """Revocation on PostgreSQL: nothing gains privileges, access ends even if the drop fails, and no data is lost."""
 
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, nullcontext
 
 import psycopg2
 import pytest
@@ -8,6 +8,7 @@ from psycopg2.errors import InsufficientPrivilege
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD, running_postgres
 
 from strongroom_node.engines.database.plugins.postgresql_revocation import UserRevocation
+from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.errors import NotFound
 
 from .conftest import connect, running_harness
@@ -85,13 +86,52 @@ def administrator(request):
 
 
 @pytest.fixture
-async def harness(administrator):
+def is_as_at_expiry():
+    """Whether a revocation counts as an expiry. An early one terminates all sessions, which would hide a missed one."""
+    return True
+
+
+@pytest.fixture
+async def harness(administrator, is_as_at_expiry, monkeypatch):
+    if is_as_at_expiry:
+        monkeypatch.setattr(Lease, "is_revoked_early", lambda _lease, _now: False)
     with running_postgres() as server, ExitStack() as stack:
         async with running_harness() as node:
             harness = Harness(node, server, stack)
             harness.admin(SCHEMA.format(attributes=ATTRIBUTES[administrator]))
             await connect(node, server.address, username="keeper", password="keeper")
             yield harness
+
+
+DROP = 'REVOKE ALL ON orders FROM "{{name}}"; DROP ROLE "{{name}}"'
+
+
+@pytest.mark.parametrize("statements", ["", DROP], ids=["default", "custom"])
+@pytest.mark.parametrize("is_early", [True, False])
+@pytest.mark.parametrize("is_as_at_expiry", [False])
+async def test_idle_session_ends_only_if_its_lease_is_revoked_before_the_expiry(harness, statements, is_early):
+    lease = await harness.lease(revocation_statements=statements, default_ttl=600)
+    session = harness.log_in(**lease.data)
+    harness.node.time += 599 if is_early else 600
+    await harness.revoke(lease)
+    assert not harness.exists(lease)
+    with pytest.raises(psycopg2.OperationalError) if is_early else nullcontext():
+        session("SELECT 1")
+
+
+@pytest.mark.parametrize("administrator", ["createrole"])
+@pytest.mark.parametrize("statements", ["", DROP], ids=["default", "custom"])
+@pytest.mark.parametrize("is_as_at_expiry", [False])
+async def test_user_is_dropped_and_its_session_is_reported_if_it_cannot_be_terminated(harness, statements):
+    harness.admin("REVOKE EXECUTE ON FUNCTION pg_terminate_backend FROM PUBLIC")
+    connected, idle = [await harness.lease(revocation_statements=statements) for _ in range(2)]
+    harness.log_in(**connected.data)
+    (warning,) = (
+        await harness.node.request("update", "sys/leases/revoke", lease_id=connected.secret.lease_id)
+    ).warnings
+    assert f"{connected.data['username']} is revoked, but may still have sessions" in warning
+    assert await harness.node.request("update", "sys/leases/revoke", lease_id=idle.secret.lease_id) is None
+    assert not harness.exists(connected)
 
 
 async def test_objects_left_by_a_revoked_user_cannot_be_used_for_privilege_escalation(harness):

@@ -162,7 +162,7 @@ class MySQLSession:
         with _translate_errors():
             return bool(await self._query_accounts(_quote_string(username)))
 
-    async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
+    async def delete_users(self, removals: Sequence[UserRemoval]) -> dict[str, str]:
         """Remove users with the operator's statements, or else with DROP USER.
 
         A removal that applies only to a user with a given ownership mark is skipped. MySQL stores no marks, so an
@@ -188,9 +188,13 @@ class MySQLSession:
             except StatementRejected:
                 await self._lock_out(usernames_to_drop)  # MySQL does not drop the definer of a view or routine
                 raise
-        if usernames := [removal.change.username for removal in removals if removal.ends_sessions]:
-            await self._terminate_sessions(usernames)
+        reasons = await self._terminate_sessions(
+            [removal.change.username for removal in removals if removal.ends_sessions or removal.is_early]
+        )
+        if reasons and any(removal.ends_sessions for removal in removals):
+            raise StatementRejected(f"end_sessions failed: {next(iter(reasons.values()))}")
         await self._restore_idle_timeout()
+        return reasons
 
     async def _find_accounts(self, usernames: Sequence[str]) -> list[str]:
         accounts = await self._query_accounts(", ".join(map(_quote_string, usernames))) or [
@@ -214,24 +218,30 @@ class MySQLSession:
             ):
                 with suppress(StatementRejected), _translate_errors():
                     await self._query(statement)
-        with suppress(StatementRejected):
-            await self._terminate_sessions(usernames)
+        if await self._terminate_sessions(usernames):
+            _log.warning("sessions of revoked users not terminated", required_privileges=_KILL_SESSION_PRIVILEGES)
 
-    async def _terminate_sessions(self, usernames: Sequence[str]) -> None:
-        """Terminate the users' sessions. Raises StatementRejected if the connection's user lacks the privileges."""
+    async def _terminate_sessions(self, usernames: Sequence[str]) -> dict[str, str]:
+        """Terminate the users' sessions. Return the users that may still have some, each with the reason."""
+        if not usernames:
+            return {}
+        advice = f"this requires the privileges {_KILL_SESSION_PRIVILEGES}"
         try:
             with _translate_errors():
                 # Without PROCESS, the process list silently omits other users, whereas this query fails.
                 await self._query("SELECT 1 FROM information_schema.innodb_trx LIMIT 1")
-                for session_id, username, *_ in await self._query("SHOW PROCESSLIST"):
-                    if username in usernames:
-                        await self._kill_session(int(session_id))
+                sessions = await self._query("SHOW PROCESSLIST")
         except StatementRejected as error:
-            _log.warning("sessions of revoked users not terminated", required_privileges=_KILL_SESSION_PRIVILEGES)
-            reason = "; ".join(error.messages)
-            raise StatementRejected(
-                f"end_sessions requires the privileges {_KILL_SESSION_PRIVILEGES}: {reason}"
-            ) from None
+            return dict.fromkeys(usernames, f"cannot list sessions; {advice}: {'; '.join(error.messages)}")
+        open_ids: dict[str, list[str]] = {}
+        for session_id, username, *_ in sessions:
+            if username in usernames:
+                try:
+                    with _translate_errors():
+                        await self._kill_session(int(session_id))
+                except StatementRejected:
+                    open_ids.setdefault(username, []).append(str(session_id))
+        return {name: f"cannot kill the sessions {', '.join(ids)}; {advice}" for name, ids in open_ids.items()}
 
     async def _kill_session(self, session_id: int) -> None:
         try:

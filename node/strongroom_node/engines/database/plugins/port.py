@@ -5,7 +5,7 @@ supports transactions.
 A *mark* is an ownership mark: a text stored with a database user that names the mount and the lease that created it.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol, runtime_checkable
 
@@ -129,11 +129,13 @@ class UserRemoval:
     reassign_to: str = ""
     """The new owner of the user's objects; if empty, they stay with the locked user."""
     ends_sessions: bool = False
-    """Whether to terminate the user's open sessions."""
+    """Whether the removal fails unless it terminates the user's open sessions."""
     database: str = ""
     """The database that the user was created in, for a `PluginWithUserDatabases`; empty if it was not recorded."""
     mark_prefix: str = ""
     """For a user without a lease: the prefix that its mark must have."""
+    is_early: bool = False
+    """Whether the user is removed before its expiry. Its sessions are then terminated, or reported if that fails."""
 
 
 class DatabaseSession(Protocol):
@@ -165,8 +167,11 @@ class DatabaseSession(Protocol):
     async def has_user(self, username: str) -> bool:
         """Return whether a user is known to exist. The change stays open."""
 
-    async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
-        """Remove the users that exist. A user that cannot be removed is locked out before the error is raised."""
+    async def delete_users(self, removals: Sequence[UserRemoval]) -> Mapping[str, str] | None:
+        """Remove the users that exist. A user that cannot be removed is locked out before the error is raised.
+
+        Returns the users that were removed early and may still have sessions, each with the reason.
+        """
 
     async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int, /) -> dict[str, str]:
         """Return the users whose marks start with `mark_prefix`, with their marks.

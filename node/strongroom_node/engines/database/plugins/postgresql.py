@@ -189,7 +189,7 @@ class PostgreSQLSession:
         """Return whether a role exists."""
         return bool(await self._query_catalog(_EXISTING_ROLES_QUERY, [username]))
 
-    async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
+    async def delete_users(self, removals: Sequence[UserRemoval]) -> dict[str, str]:
         """Remove the roles that exist, with the operator's statements or, if there are none, with `UserRevocation`."""
         marks = dict(
             await self._query_catalog(_EXISTING_ROLES_QUERY, [removal.change.username for removal in removals])
@@ -199,15 +199,19 @@ class PostgreSQLSession:
             for removal in removals
             if removal.change.username in marks and removal.mark in {"", marks[removal.change.username]}
         ]
+        reasons = {}
         try:
             if custom_removals := [removal for removal in existing if removal.change.statements]:
+                if early_removals := [each for each in custom_removals if each.is_early and not each.ends_sessions]:
+                    reasons = await UserRevocation(self, early_removals).disconnect()
                 await self._run_custom_removals(custom_removals)
             if default_removals := [removal for removal in existing if not removal.change.statements]:
-                await UserRevocation(self, default_removals).run()
+                reasons |= await UserRevocation(self, default_removals).run()
         except StatementRejected:
             await self._send(UserChange(""), "ROLLBACK")  # the session is used again after this error
             raise
         await self._send(UserChange(""), "COMMIT")
+        return reasons
 
     async def _run_custom_removals(self, removals: Sequence[UserRemoval]) -> None:
         """Run the operator's revocation statements, and lock out each user for which they fail."""

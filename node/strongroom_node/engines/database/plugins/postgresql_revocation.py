@@ -3,7 +3,7 @@
 The steps commit separately, so that a later failure restores no access:
 
 1. Disable the login, and revoke attributes, memberships and privileges.
-2. Terminate the sessions that could retain access.
+2. Terminate the sessions that could retain access and, if possible, all those of a user that is revoked early.
 3. Drop the user. A user that owns objects is renamed instead, and remains their owner without privileges.
 
 Objects keep their owner because functions, views, rules and index expressions run with the owner's privileges. Even a
@@ -54,14 +54,26 @@ class UserRevocation:
         """Prepare to revoke the users of `removals`, ignoring any custom revocation statements."""
         self._session = session
         self._removals = {removal.change.username: removal for removal in removals}
+        self._open_session_reasons: dict[str, str] = {}
 
-    async def run(self) -> None:
-        """Lock the users out, then drop them. Raises StatementRejected or Unavailable if a user remains."""
+    async def run(self) -> dict[str, str]:
+        """Lock the users out, then drop them. Raises StatementRejected or Unavailable if a user remains.
+
+        Returns the users that still have sessions although they are revoked early, each with the reason.
+        """
         error = await self._revoke(terminate_all_sessions=False)
         if error is not None and await self._terminate_sessions(await self._load_users()):
             error = await self._revoke(terminate_all_sessions=True)  # an open transaction may have blocked the drop
         if error is not None:
             raise error
+        return self._open_session_reasons
+
+    async def disconnect(self) -> dict[str, str]:
+        """Disable only the users' logins, and terminate their sessions if possible. The result is as in `run`."""
+        users = [user for user in await self._load_users() if not user.is_connection_user]
+        await self._apply_scripts([f"ALTER ROLE {_quote_name(user)} NOLOGIN" for user in users if user.can_log_in])
+        await self._try_terminate_sessions(users)
+        return self._open_session_reasons
 
     async def _revoke(self, *, terminate_all_sessions: bool) -> RequestError | None:
         users, lockout_error = await self.lock_out(terminate_all_sessions=terminate_all_sessions)
@@ -99,8 +111,10 @@ class UserRevocation:
             oids_to_terminate |= {
                 oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION_QUERY, other_oids)
             }
-        if oids_to_terminate:
+        early_users = [user for user in users if self._removals[user.name].is_early]
+        if oids_to_terminate or early_users:
             await self._terminate_sessions([user for user in users if user.oid in oids_to_terminate])
+            await self._try_terminate_sessions(early_users)
             users = await self._load_users()  # DROP OWNED would destroy what a session created just before it exited
         return users, error
 
@@ -171,6 +185,15 @@ class UserRevocation:
                 )
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         return had_sessions
+
+    async def _try_terminate_sessions(self, users: Sequence[CatalogUser]) -> None:
+        try:
+            await self._terminate_sessions(users)
+        except SystemUnreachable:
+            raise
+        except (StatementRejected, Unavailable) as error:
+            names = [user.name for user in await self._find_connected(users)]
+            self._open_session_reasons |= dict.fromkeys(names, "; ".join(error.messages))
 
     async def _find_connected(self, users: Sequence[CatalogUser]) -> list[CatalogUser]:
         rows = await self._session.query(catalog.CONNECTED_USERS_QUERY, [user.oid for user in users]) if users else []
