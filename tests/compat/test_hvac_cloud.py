@@ -49,7 +49,7 @@ def test_hvac_configures_kubernetes_auth_and_logs_in(
         with pytest.raises(errors.Forbidden):
             open_client(None).auth.kubernetes.login("web", cluster.token(name="job"), mount_point=mount)
         root.auth.kubernetes.delete_role("web", mount_point=mount)
-        with pytest.raises(errors.InvalidRequest):
+        with pytest.raises(errors.Forbidden):
             client.auth.token.renew_self()
 
 

@@ -16,6 +16,7 @@ from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.leased_secrets import LeasedSecrets
 from strongroom_node.core.mounts import external
 from strongroom_node.core.mounts.connections import ExternalSystems
+from strongroom_node.core.mounts.deletions import DeletionService
 from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.core.mounts.router import EngineFactory, Router
 from strongroom_node.core.mounts.system_view import EngineServices
@@ -77,6 +78,7 @@ class Components:
     policies: PolicyStore
     identity: IdentityStore
     offboarding: OffboardingService
+    deletions: DeletionService
     acl_resolver: ACLResolver
     authorizers: Authorizers
     lockout: UserLockout
@@ -140,13 +142,13 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     router = _build_router(node, mounts, lambda mount: plugins.create_engine(mount))  # noqa: PLW0108
     authorizers = Authorizers(acl_resolver, router)
     wrapping, approvals = _build_wrapping(node, deps, tokens, acl_resolver)
-    services = _build_engine_services(node, scope, mounts, policies, acl_resolver, authorizers, index, tokens, wrapping)
+    services = _build_engine_services(
+        node, scope, mounts, policies, identity, acl_resolver, authorizers, index, tokens, wrapping
+    )
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.takeover_hold, now)
-    leases = _build_lease_store(node, deps, index, tokens, secrets)
-    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, hold=secrets)
-    expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
+    leases, expiration = _build_expiration(node, deps, index, tokens, secrets, services.tasks)
     support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration, deps.descendants)
     plugins.register(build_token_engine_type(tokens, support))
     offboarding = _register_identity_engine(node, deps, plugins, services, identity, tokens, authorizers)
@@ -164,9 +166,10 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         policies=policies,
         identity=identity,
         offboarding=offboarding,
+        deletions=services.deletions,
         acl_resolver=acl_resolver,
         authorizers=authorizers,
-        lockout=UserLockout(now, node.lockouts, namespace.id),
+        lockout=services.lockout,
         imported_lockouts=node.imported_lockouts,
         tokens=tokens,
         secrets=secrets,
@@ -224,6 +227,7 @@ def _register_identity_engine(
             services.policies,
             weakref.proxy(authorizers),  # weak, as in `_build_engine_services`
             count_scim_problem,
+            services.deletions.end_entity_access,
         )
     )
     return offboarding
@@ -241,13 +245,20 @@ def _build_policy_stores(node: NodeServices, deps: NamespaceDependencies) -> tup
     return policies, IdentityStore(scope, node.now, node.entity_budget, deps.list_ancestor_views("identity/"), tenant)
 
 
-def _build_lease_store(
-    node: NodeServices, deps: NamespaceDependencies, index: LeaseIndex, tokens: TokenStore, secrets: LeasedSecrets
-) -> LeaseStore:
+def _build_expiration(
+    node: NodeServices,
+    deps: NamespaceDependencies,
+    index: LeaseIndex,
+    tokens: TokenStore,
+    secrets: LeasedSecrets,
+    tasks: TaskStore,
+) -> tuple[LeaseStore, ExpirationWorker]:
     sender = LeaseEventSender(node.event_log, deps.namespace, node.now)
-    return LeaseStore(
+    leases = LeaseStore(
         deps.scope, index, tokens, node.now, secrets, on_deleted=sender, record_duration=node.metrics.record_duration
     )
+    task_runner = TaskRunner(tasks, secrets.run_task, node.now, node.monotonic, hold=secrets)
+    return leases, ExpirationWorker(leases, tokens, index, task_runner, node.now, deps.schedule_expiration)
 
 
 def _build_wrapping(
@@ -277,6 +288,7 @@ def _build_engine_services(
     scope: Scope,
     mounts: MountTable,
     policies: PolicyStore,
+    identity: IdentityStore,
     acl_resolver: ACLResolver,
     authorizers: Authorizers,
     index: LeaseIndex,
@@ -294,6 +306,7 @@ def _build_engine_services(
         node.engine_close_tasks,
         node.require_active,
     )
+    lockout = UserLockout(node.now, node.lockouts, tokens.namespace.id)
     return EngineServices(
         now=node.now,
         is_time_disputed=node.is_time_disputed,
@@ -311,6 +324,8 @@ def _build_engine_services(
         sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),
         external_systems=connections,
         external_keys=external_keys,
+        lockout=lockout,
+        deletions=DeletionService(tokens, identity, mounts, tasks, lockout, node.imported_lockouts),
         acl_resolver=acl_resolver,
         # A strong reference would close a cycle through the router, and keep an evicted namespace in memory.
         is_allowed_at=partial(Authorizers.is_allowed_at, weakref.proxy(authorizers)),

@@ -29,6 +29,7 @@ from strongroom_node.sdk.response import Auth, Response
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import responses
 from strongroom_node.tokens.login import LoginContext, draft_login_token
+from strongroom_node.tokens.tombstones import DeletionGuard
 
 _ENFORCEMENT_SCANS_MAX: Final = 5
 """A scan is repeated only if the entity's groups change during its few milliseconds."""
@@ -63,6 +64,7 @@ class LoginProcessor:
         if request.inline_entry is not None:
             raise BadRequest("requests with inline authentication cannot generate tokens")
         record_indexes = self._get_record_indexes(mount, login.records)
+        guard = self._guard_against_deletion(mount, record_indexes)
         entity_id, updates = await self._resolve_entity(login, route)
         # The generation is read before any further wait, so that an offboarding during the login invalidates its token.
         generation = self._components.identity.resolve(entity_id).generation if entity_id else 0
@@ -106,7 +108,7 @@ class LoginProcessor:
             require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))
         await self._apply_updates(mount, entity_id, updates)
         entry = await self._issue_token(
-            login, entity_id, generation, mount, request.path, response, is_inline=request.is_inline_login
+            login, entity_id, generation, mount, request.path, response, guard, is_inline=request.is_inline_login
         )
         if request.is_inline_login:
             request.inline_entry = entry
@@ -133,11 +135,12 @@ class LoginProcessor:
         if entity_id and not components.identity.is_current(entity_id, generation):
             raise PermissionDenied
         require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
+        guard = self._guard_against_deletion(mount, pending_login.record_indexes)
         if new_secrets := {key: secret for key, secret in user.new_secrets.items() if key in method_ids}:
             await store_new_secrets(components.identity.mfa, user.identity.id, new_secrets)
         await self._apply_updates(mount, entity_id, updates)
         response = Response()
-        await self._issue_token(pending_login.login, entity_id, generation, mount, pending_login.path, response)
+        await self._issue_token(pending_login.login, entity_id, generation, mount, pending_login.path, response, guard)
         return response
 
     def identify_pending_login(self, login_id: str) -> LoginUser:
@@ -160,6 +163,10 @@ class LoginProcessor:
         """Return the log index of the last change to each of a mount's records; 0 for a missing record."""
         view = self._components.scope.view(mount.storage_prefix)
         return {key: view.get_modify_index(key) for key in records}
+
+    def _guard_against_deletion(self, mount: Mount, record_indexes: dict[str, int]) -> DeletionGuard:
+        components = self._components
+        return DeletionGuard(components.tokens.tombstones, components.scope.view(mount.storage_prefix), record_indexes)
 
     async def _resolve_entity(self, login: Login, route: Route) -> tuple[str, DeferredUpdates]:
         """Return the caller's entity ID, creating the entity if needed; "" without an alias.
@@ -264,6 +271,7 @@ class LoginProcessor:
         mount: Mount,
         path: str,
         response: Response,
+        guard: DeletionGuard,
         *,
         is_inline: bool = False,
     ) -> TokenEntry:
@@ -274,7 +282,7 @@ class LoginProcessor:
         context = LoginContext(path, token_type, components.mounts.get_mount_ttl_limits(mount), generation)
         draft = draft_login_token(login, entity_id, identity_policies, context, components.now())
         tokens = components.tokens
-        token, entry = tokens.create_inline(draft.entry) if is_inline else await tokens.create(draft.entry)
+        token, entry = tokens.create_inline(draft.entry) if is_inline else await tokens.create(draft.entry, guard=guard)
         components.usage.requests.count_login(entry)
         response.auth = responses.build_auth(entry, token, identity_policies)
         response.warnings.extend(draft.warnings)

@@ -9,6 +9,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_node.expiration.ended_tokens import remove_tokens
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.revocation_queues import RevocationQueues
 from strongroom_node.expiration.schedule import plan_revocations
@@ -210,16 +211,16 @@ class ExpirationWorker:
             elif entry.revoked == ORPHAN_CHILDREN:  # resume an interrupted `revoke-orphan`
                 await self._tokens.revoke_orphan(due_entry.token)
             else:
-                expired_entries.append(due_entry)
+                expired_entries.append((due_entry, entry))
         await self._delete_stale_entries(stale_entries)
         try:
             if expired_entries:  # even an empty revocation would request another scan
                 await self._index.rate_limiter.wait_for_slot()
-                await self._tokens.revoke(*(due_entry.token for due_entry in expired_entries))
+                await remove_tokens(self._tokens, [entry for _, entry in expired_entries])
         except DECODE_ERRORS:
-            for due_entry in expired_entries:
+            for due_entry, entry in expired_entries:
                 try:
-                    await self._tokens.revoke(due_entry.token)
+                    await remove_tokens(self._tokens, [entry])
                 except DECODE_ERRORS:
                     corrupt_entries.append(due_entry)
         await self._postpone_corrupt_entries(corrupt_entries)

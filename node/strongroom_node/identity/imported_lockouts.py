@@ -76,14 +76,11 @@ class ImportedLockouts:
         tables.locked.put(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias), lockout.locked_until)
         self._loaded_lockouts.append(lockout)
 
-    async def delete(self, namespace_id: str, accessor: str, alias: str) -> None:
+    def delete_in_transaction(self, tx: Transaction, namespace_id: str, accessor: str, alias: str) -> None:
         """Delete a user's lockout if it is stored, so that no later active node loads it."""
         key = _build_key(self._view, namespace_id, build_user_key(accessor, alias))
-        is_stored = self._view.get_modify_index(key) != 0
-        if is_stored:
-            with self._view.transaction() as tx:
-                tx.delete(key)
-            await tx.commit()
+        if self._view.get_modify_index(key):
+            tx.for_view(self._view).delete(key)
 
 
 def _build_key(reader: StorageView | Transaction, namespace_id: str, user: UserKey) -> str:

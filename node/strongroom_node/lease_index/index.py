@@ -211,15 +211,38 @@ class LeaseIndex:
 
     def expire_token_leases(self, tx: Transaction, token: str, now: float, limit: int) -> int:
         """Expire at most `limit` leases of a token and return their number. Fewer than `limit` means none remain."""
+        count, leases = self._unlink_token_leases(tx, token, limit)
+        for lease in leases:
+            self.expire(tx, lease, now)
+        return count
+
+    def detach_token_leases(
+        self, tx: Transaction, token: str, detach: Callable[[Lease], Lease], now: float, limit: int
+    ) -> int:
+        """Store at most `limit` leases of a token as `detach` returns them, and return their number.
+
+        An intent expires instead, because it cannot become a lease without its token.
+        """
+        count, leases = self._unlink_token_leases(tx, token, limit)
+        for lease in leases:
+            if lease.intent is None:
+                self.put(tx, detach(lease), lease)
+            else:
+                self.expire(tx, lease, now)
+        return count
+
+    def _unlink_token_leases(self, tx: Transaction, token: str, limit: int) -> tuple[int, list[Lease]]:
+        """Delete at most `limit` entries of a token's index. Return their number, and the leases that still exist."""
         index_tx = tx.for_view(self.view)
         keys = index_tx.walk(f"token/{token}", limit=limit)
+        leases = []
         for key in keys:
             lease_id = (index_tx.get(f"token/{token}/{key}") or b"").decode()
             index_tx.delete(f"token/{token}/{key}")
             encoded_lease = index_tx.get("id/" + lease_id) if lease_id else None
             if encoded_lease is not None:
-                self.expire(tx, decode_lease(encoded_lease), now)
-        return len(keys)
+                leases.append(decode_lease(encoded_lease))
+        return len(keys), leases
 
     def expire(self, tx: Transaction, lease: Lease, now: float, *, include_irrevocable: bool = False) -> None:
         """Make a secret's lease due immediately. An irrevocable lease is skipped unless `include_irrevocable`."""

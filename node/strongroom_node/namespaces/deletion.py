@@ -11,9 +11,9 @@ from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.namespaces.store import NamespaceRecord
-from strongroom_node.namespaces.tokens import SHADOW, build_link_key
+from strongroom_node.namespaces.tokens import build_link_key
 from strongroom_node.sdk.namespace import ROOT_ID
-from strongroom_node.tokens.record import decode_entry
+from strongroom_node.tokens.record import SHADOW, decode_entry
 from strongroom_storage.transaction import Transaction
 
 if TYPE_CHECKING:

@@ -60,7 +60,8 @@ class TreeDependencies:
         record_duration = self._tree.node.metrics.record_duration
         if self.namespace.is_root:
             return TokenStore(*arguments, record_duration=record_duration)
-        return TenantTokenStore(*arguments, self.list_ancestor_views("token/"), record_duration=record_duration)
+        ancestors = dict(zip(self.ancestors, self.list_ancestor_views(""), strict=True))
+        return TenantTokenStore(*arguments, ancestors, record_duration=record_duration)
 
     def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
         """Create the resolver that builds the ACL of a caller's token."""

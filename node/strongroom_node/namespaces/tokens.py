@@ -9,20 +9,19 @@ follows that link.
 """
 
 import hmac
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.record import decode_entry, encode_entry, is_alive
+from strongroom_node.tokens.record import SHADOW, decode_entry, encode_entry
 from strongroom_node.tokens.revocation import TokenTreeLookup
 from strongroom_node.tokens.store import TokenStore
+from strongroom_node.tokens.tombstones import TombstoneStore
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-SHADOW: Final = "shadow"
 
 _BATCH_KEY_CONTEXT: Final = b"batch key of namespace "
 
@@ -33,7 +32,7 @@ def build_link_key(key: str, namespace: Namespace) -> str:
 
 
 class TenantTokenStore(TokenStore):
-    """A namespace's tokens. `ancestors` are the `token/` views of its ancestors, starting with root's."""
+    """A namespace's tokens. `ancestors` are the views of its ancestors' scopes by token namespace ID, root first."""
 
     def __init__(
         self,
@@ -42,13 +41,14 @@ class TenantTokenStore(TokenStore):
         now: Callable[[], float],
         namespace: Namespace,
         find_token_tree: TokenTreeLookup,
-        ancestors: Sequence[StorageView],
+        ancestors: Mapping[str, StorageView],
         *,
         record_duration: Callable[[str, float], None],
     ) -> None:
         super().__init__(scope, index, now, namespace, find_token_tree, record_duration=record_duration)
-        self._ancestors = ancestors
-        self._views_from_root = (*ancestors, self._view)
+        self._ancestors = [view.sub_view("token/") for view in ancestors.values()]
+        self._views_from_root = (*self._ancestors, self._view)
+        self.tombstones = TombstoneStore(scope.view(""), namespace.token_namespace_id, ancestors)
 
     async def ensure_shadow(self, key: str) -> None:
         """Store the shadow of an ancestor's token if it is missing. Raises PermissionDenied if the token is gone."""
@@ -66,7 +66,7 @@ class TenantTokenStore(TokenStore):
         for view in (self._view, *self._ancestors):
             entry = view.get_cached("id/" + key, decode_entry)
             if entry is not None and entry.type != SHADOW:
-                return entry if is_alive(entry, self.now()) else None
+                return self._filter_usable(entry)
         return None
 
     def _prepare_owning_token(self, tx: Transaction, key: str) -> TokenEntry | None:

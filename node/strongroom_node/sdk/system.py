@@ -1,6 +1,7 @@
 """The narrow interface through which engines access the core."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from strongroom_node.sdk.connections import HealthTracker
@@ -142,6 +143,12 @@ class SystemView(Protocol):
         `system` names the external system that will hold the secret, if the mount has several, so that revocations wait
         only for their own system. An intent that has not become a lease after `due_seconds` is revoked. Raises
         PermissionDenied or BadRequest if the caller cannot hold a lease.
+        """
+
+    def _count_password_attempt(self, username: str, address: str) -> AbstractContextManager[None]:
+        """Apply the user lockout to a check of a password outside a login. Raises PermissionDenied. Not for plugins.
+
+        The block raises CredentialsInvalid for a wrong password.
         """
 
     def is_mounted(self) -> bool:

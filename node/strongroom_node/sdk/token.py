@@ -41,7 +41,7 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ttl: float = 0.0
     """The most recently granted TTL in seconds, which a renewal without an increment requests again."""
     revoked: str = ""
-    """Set during revocation: "tree" also revokes the children, and "spare" makes them orphans."""
+    """Set during revocation: "tree" also revokes the children, "spare" makes them orphans, and "keep" keeps leases."""
     due: float = 0.0
     """The time at which the expiration index next processes the token; 0 if the token is not indexed."""
     namespace: str = ""

@@ -52,7 +52,9 @@ async def unlock_user(engine: "SystemEngine", request: Request) -> None:
     components = engine.components
     accessor, alias = request.get("mount_accessor"), request.get("alias_identifier")
     # A lockout that was imported from a Vault or OpenBao backup is also in storage, not only in memory.
-    await components.imported_lockouts.delete(components.namespace.id, accessor, alias)
+    with engine.view.transaction() as tx:
+        components.imported_lockouts.delete_in_transaction(tx, components.namespace.id, accessor, alias)
+    await tx.commit()
     components.lockout.unlock(accessor, alias)
 
 

@@ -2,9 +2,11 @@
 
 from typing import TYPE_CHECKING
 
+from strongroom_node.core.mounts import deletions
 from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.system import (
     capabilities,
     config,
@@ -137,6 +139,10 @@ async def _run_periodic_work(engine: SystemEngine) -> float:
     return next_time
 
 
+async def _remove_invalidated_tokens(engine: SystemEngine, name: str) -> float | None:
+    return await engine.components.deletions.remove_invalidated_tokens(name)
+
+
 def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState) -> EngineType:
     """Declare the `sys/` engine type for one namespace.
 
@@ -151,6 +157,6 @@ def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: 
         periodic=_run_periodic_work,
         periodic_during_takeover_hold=_run_periodic_work,
         list_external_systems=lambda engine: engine.components.external_keys.list_connection_names(),
-        tasks=(sync.TASK, offboarding.TASK),
+        tasks=(sync.TASK, offboarding.TASK, TaskType(deletions.TASK_KIND, _remove_invalidated_tokens)),
         built_in_mount_only=True,
     )

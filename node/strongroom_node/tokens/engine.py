@@ -56,6 +56,7 @@ async def _create_token(
     engine: TokenEngine, request: Request, role: TokenRole | None, *, is_orphan_path: bool = False
 ) -> Response:
     support = engine.support
+    guard = None if role is None else engine.guard_against_deletion(role)
     parent = creation.require_parent(request.auth)
     token_request = creation.parse_token_request(request)
     creators = creation.list_creators(parent)  # before the parent's entity is removed for another namespace
@@ -76,7 +77,7 @@ async def _create_token(
     )
     draft = creation.draft_token(token_request, parent, role, context)
     await support.require_approval_and_mfa_inherited(request, draft.entry)
-    token, entry = await engine.store.create(draft.entry, token=token_request.id)
+    token, entry = await engine.store.create(draft.entry, token=token_request.id, guard=guard)
     auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
     policy_warnings = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
     return Response(auth=auth, warnings=[*draft.warnings, *policy_warnings])

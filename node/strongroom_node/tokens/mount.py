@@ -8,6 +8,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_node.tokens.roles import ROLES, TokenRole
 from strongroom_node.tokens.store import TokenStore
+from strongroom_node.tokens.tombstones import DeletionGuard
 from strongroom_node.tokens.ttl import TTLLimits
 
 
@@ -53,3 +54,9 @@ class TokenEngine(Engine):
     def get_role(self, name: str) -> TokenRole | None:
         """Return the token role with this name, or None."""
         return ROLES.get(self.store.view, name)
+
+    def guard_against_deletion(self, role: TokenRole) -> DeletionGuard:
+        """Return the guard for a token of a role that was read since the last await."""
+        view = self.store.view
+        key = ROLES.prefix + role.name
+        return DeletionGuard(self.store.tombstones, view, {key: view.get_modify_index(key)})

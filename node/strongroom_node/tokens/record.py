@@ -16,6 +16,15 @@ REVOKE_CHILDREN = "tree"
 ORPHAN_CHILDREN = "spare"
 """Stored value of `TokenEntry.revoked` during `revoke-orphan`, which turns the token's children into orphans."""
 
+KEEP_LEASES = "keep"
+"""Stored value of `TokenEntry.revoked` while a deleted role's token is being removed without revoking its leases."""
+
+SHADOW = "shadow"
+"""The type of an entry that stands for a token of an ancestor namespace. See `namespaces/tokens.py`."""
+
+ANCESTORS_MAX = 32
+"""How many ancestors of a token a request reads. A chain can have any length; real ones have a few."""
+
 
 class AccessorEntry(msgspec.Struct, frozen=True):
     """An entry of the accessor index: the accessor itself, for listing, and the salted ID of its token (`key`)."""

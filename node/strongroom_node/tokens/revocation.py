@@ -2,24 +2,28 @@
 
 A token with children is first marked as revoked, so that it is rejected and cannot create more. Its tree is then
 deleted from the leaves up, the token itself last. The mark is also recorded in the expiration index, so that a new
-active node resumes the revocation after a failover.
+active node resumes the revocation after a failover. A revocation that keeps the leases is not recorded there, because
+the tree's tombstone resumes it (`tombstones.py`).
 
 A child named `<key>.<namespace id>` is a *shadow*: a record that stands for the token in a descendant namespace
 (`namespaces/tokens.py`). Its subtree is stored there, and is revoked in the same transactions.
 """
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, LeaseIndex
-from strongroom_node.lease_index.lease import DECODE_ERRORS
+from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease
 from strongroom_node.lease_index.time_slices import CommitPipeline
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import ids
 from strongroom_node.tokens.record import (
+    KEEP_LEASES,
     ORPHAN_CHILDREN,
     REVOKE_CHILDREN,
     build_expiration_index_id,
@@ -40,12 +44,16 @@ The *cost* that the methods below return, and the *budget* that they receive, ar
 TokenTreeLookup = Callable[[str], "TokenTree | None"]
 """Returns the token tree of a namespace by its ID, or None if the namespace is deleted or being deleted."""
 
+LeaseDetacher = Callable[[TokenEntry, Lease], Lease]
+"""Returns a token's lease as it is stored once the token is gone."""
+
 
 class _Revocation(NamedTuple):
     """A token to revoke, and the index entry in `parent_tree` through which it was found, if any."""
 
     tree: "TokenTree"
     key: str
+    detach: LeaseDetacher | None
     index_key: str = ""
     parent_tree: "TokenTree | None" = None
 
@@ -62,9 +70,12 @@ class TokenTree:
         self._cubbyholes = scope.view("cubbyhole/")
         self._now = now
 
-    async def revoke(self, keys: Iterable[str]) -> None:
-        """Delete tokens and all their descendants. Return once all deletions are committed."""
-        stack = [_Revocation(self, key) for key in reversed(dict.fromkeys(keys))]
+    async def revoke(self, detachers: Mapping[str, LeaseDetacher | None]) -> None:
+        """Delete tokens by key, with all their descendants. Return once all deletions are committed.
+
+        The leases of a token's tree expire immediately, unless it has a detacher.
+        """
+        stack = [_Revocation(self, key, detach) for key, detach in detachers.items()][::-1]
         commits = CommitPipeline(self._index.rate_limiter)
         while stack:
             await commits.wait_for_slot()
@@ -80,10 +91,15 @@ class TokenTree:
 
     def _revoke_next(self, tx: Transaction, stack: list[_Revocation], budget: int) -> int:
         """Descend to the children of the top token on the stack, or delete it if it has none. Return the cost."""
-        _, key, index_key, parent_tree = stack[-1]
+        _, key, detach, index_key, parent_tree = stack[-1]
+        owner = None if detach is None or (packed := tx.get("id/" + key)) is None else decode_entry(packed)
+        if owner is None or owner.revoked not in {"", KEEP_LEASES}:  # a revocation that has started includes the leases
+            detach = None
         children = tx.list_page(f"parent/{key}", limit=budget)
         if children:
-            cost = self._mark_revoked(tx, key, REVOKE_CHILDREN, is_tree_root=parent_tree is None)
+            cost = self._mark_revoked(
+                tx, key, KEEP_LEASES if detach else REVOKE_CHILDREN, is_tree_root=parent_tree is None
+            )
             for child in children:
                 child_key, _, namespace_id = child.partition(".")
                 tree = self._find_token_tree(namespace_id) if namespace_id else self
@@ -91,8 +107,12 @@ class TokenTree:
                     tx.delete(f"parent/{key}/{child}")
                     cost += 1
                 else:
-                    stack.append(_Revocation(tree, child_key, f"parent/{key}/{child}", self))
+                    stack.append(_Revocation(tree, child_key, detach, f"parent/{key}/{child}", self))
             return cost + 1
+        if detach is not None and owner is not None:
+            detached_count = self._index.detach_token_leases(tx, key, partial(detach, owner), self._now(), budget)
+            if detached_count:
+                return detached_count + self._mark_revoked(tx, key, KEEP_LEASES, is_tree_root=False)
         cost, is_deleted = self._delete_token(tx, key, budget)
         if is_deleted:
             stack.pop()
@@ -141,15 +161,15 @@ class TokenTree:
     def _mark_revoked(self, tx: Transaction, key: str, mode: str, *, is_tree_root: bool) -> int:
         """Mark a token as revoked, so that it is rejected from now on. Return the cost.
 
-        `mode` is `REVOKE_CHILDREN` or `ORPHAN_CHILDREN`. Only the root of a revocation is scheduled in the expiration
+        `mode` is the value of `TokenEntry.revoked`. Only the root of a revocation is scheduled in the expiration
         index, because its descendants are reachable from it.
         """
         packed = tx.get("id/" + key)
         entry = None if packed is None else decode_entry(packed)
-        if entry is None or entry.revoked:
+        if entry is None or entry.revoked not in {"", KEEP_LEASES} or entry.revoked == mode:
             return 1
         revoked_entry = replace(entry, revoked=mode)
-        if is_tree_root:
+        if is_tree_root and mode != KEEP_LEASES:
             self._index.set_due(tx, build_expiration_index_id(entry), entry.due, DUE_IMMEDIATELY, key)
             revoked_entry = replace(revoked_entry, due=DUE_IMMEDIATELY)
         tx.put("id/" + key, encode_entry(revoked_entry))

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.internal._login_records import TOKEN_ROLE_FIELD, LoginRecords, RecordKind
 from strongroom_node.sdk.parsing.cidr import parse_cidrs
-from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.tokens.policies import deduplicate_names, sanitize_policies
 
@@ -63,7 +63,15 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return tuple(name for name, value in limits.items() if value)
 
 
-ROLES: Final = Records("role/", TokenRole, field="role_name", key=str, view=attrgetter("store.view"))
+ROLES: Final = LoginRecords(
+    "role/",
+    TokenRole,
+    field="role_name",
+    key=str,
+    view=attrgetter("store.view"),
+    kind=RecordKind.ROLE,
+    token_field=TOKEN_ROLE_FIELD,
+)
 
 FIELDS: Final[dict[str, Field]] = {
     "role_name": Text("Name of the role"),

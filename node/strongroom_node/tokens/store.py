@@ -11,7 +11,7 @@ A token's `key` is its salted ID. Its `due` is the time at which the expiration 
 import hmac
 import math
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from hashlib import sha256
 from typing import Final
@@ -25,6 +25,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import batch, ids, vault_tokens
 from strongroom_node.tokens.policies import RESPONSE_WRAPPING_POLICY
 from strongroom_node.tokens.record import (
+    ANCESTORS_MAX,
     LAST_USE,
     AccessorEntry,
     build_expiration_index_id,
@@ -35,7 +36,8 @@ from strongroom_node.tokens.record import (
     is_alive,
     is_alive_or_in_last_use,
 )
-from strongroom_node.tokens.revocation import TokenTree, TokenTreeLookup
+from strongroom_node.tokens.revocation import LeaseDetacher, TokenTree, TokenTreeLookup
+from strongroom_node.tokens.tombstones import DeletionGuard, TombstoneStore
 from strongroom_node.tokens.ttl import GrantedTTL
 from strongroom_storage.errors import StorageError
 from strongroom_storage.scope import Scope
@@ -46,9 +48,6 @@ LAST_USE_SECONDS_MAX: Final = 300.0
 """A token whose last use was interrupted by a crash is revoked after this time; no request runs longer."""
 
 RETAINED_BATCH_PATH: Final = "retained-batch"
-
-ANCESTORS_MAX: Final = 32
-"""How many ancestors of a token are read to find its owners. A chain can have any length; real ones have a few."""
 
 OMITTED_EXPIRED_TOKENS_MAX: Final = 256
 """Maximum number of expired tokens omitted from an accessor list. More exist only while revocation is delayed."""
@@ -82,6 +81,7 @@ class TokenStore:
         self._view = scope.view("token/")
         self._entries = self._view.sub_view("id/")
         self._tree = TokenTree(scope, index, now, find_token_tree)
+        self.tombstones = TombstoneStore(scope.view(""), self._token_namespace_id, {})
         self._views_from_root: Sequence[StorageView] = (self._view,)
         """The `token/` views from the root namespace's down to this one."""
         self._salt = b""
@@ -144,12 +144,15 @@ class TokenStore:
             if not self._reload_salt():
                 return None
             entry = self._entries.get_cached(ids.hash_token(self._salt, token), decode_entry)
-        return entry if entry is not None and is_alive(entry, self.now()) else None
+        return self._filter_usable(entry)
 
     def lookup_key(self, key: str) -> TokenEntry | None:
         """Return the entry with this salted ID if the token is usable, else None."""
-        entry = self._entries.get_cached(key, decode_entry)
-        return entry if entry is not None and is_alive(entry, self.now()) else None
+        return self._filter_usable(self._entries.get_cached(key, decode_entry))
+
+    def _filter_usable(self, entry: TokenEntry | None) -> TokenEntry | None:
+        is_usable = entry is not None and is_alive(entry, self.now()) and self.tombstones.find(entry) is None
+        return entry if is_usable else None
 
     def lookup_accessor(self, accessor: str) -> TokenEntry | None:
         """Return the entry with this accessor if the token is usable, else None."""
@@ -316,11 +319,15 @@ class TokenStore:
 
     # --- creating
 
-    async def create(self, draft: TokenEntry, *, token: str = "", has_lease: bool = True) -> tuple[str, TokenEntry]:
+    async def create(
+        self, draft: TokenEntry, *, token: str = "", has_lease: bool = True, guard: DeletionGuard | None = None
+    ) -> tuple[str, TokenEntry]:
         """Create a service or batch token. See `create_in_transaction`."""
         if draft.type == "batch":
             return self._create_batch(draft)
         with self._view.transaction() as tx:
+            if guard is not None:
+                guard.check(tx)
             token_and_entry = self.create_in_transaction(tx, draft, token=token, has_lease=has_lease)
         await tx.commit()
         return token_and_entry
@@ -354,6 +361,7 @@ class TokenStore:
             lease_id=f"{draft.path}/{key}{self._suffix}" if has_lease else "",
             namespace=self._token_namespace_id,
             due=expire_time,
+            internal=self.tombstones.add_exemptions(tx, draft),
         )
         if entry.parent:
             self._require_parent(token_tx, entry.parent)
@@ -526,9 +534,13 @@ class TokenStore:
     async def revoke(self, *keys: str) -> None:
         """Revoke tokens with all their descendants, leases and cubbyholes. Ignore unknown tokens."""
         started_at = time.perf_counter()
-        await self._tree.revoke(keys)
+        await self._tree.revoke(dict.fromkeys(keys))
         for _ in keys:  # as in Vault, descendants do not count
             self._record_duration("expire.revoke", time.perf_counter() - started_at)
+
+    async def revoke_keeping_leases(self, detachers: Mapping[str, LeaseDetacher]) -> None:
+        """Revoke tokens like `revoke`, but pass the leases of each token's tree to its detacher, and keep them."""
+        await self._tree.revoke(detachers)
 
     async def revoke_by_value(self, token: str) -> None:
         """Revoke a token by its plaintext value, if it is usable."""

@@ -97,3 +97,25 @@ def test_approle_issues_new_secret_ids_and_rejects_duplicates_after_the_takeover
     secret_id = server.post("auth/apps/role/local/secret-id")["data"]["secret_id"]
     assert try_login(server, "auth/apps/login", role_id="local", secret_id=secret_id) == 200
     assert server.status("POST", "auth/apps/role/local/custom-secret-id", secret_id="local") in {400, 500}
+
+
+@estate
+def deletable_records(source):
+    for method in ("approle", "userpass"):
+        source.post(f"sys/auth/deletable-{method}", type=method)
+    source.post("auth/deletable-approle/role/App", role_id="a", bind_secret_id=False, token_bound_cidrs="127.0.0.1")
+    source.post("auth/deletable-userpass/users/Ann", password="secret")
+    source.post("auth/token/roles/deletable", orphan=True, allowed_policies="a")
+    return {
+        "auth/deletable-approle/role/App": log_in(source, "auth/deletable-approle/login", role_id="a"),
+        "auth/deletable-userpass/users/Ann": log_in(source, "auth/deletable-userpass/login/ANN", password="secret"),
+        "auth/token/roles/deletable": source.post("auth/token/create/deletable")["auth"],
+    }
+
+
+def test_deleting_a_user_or_role_ends_a_token_from_before_the_takeover(server, deletable_records):
+    for path, auth in deletable_records.items():
+        client = server.with_token(auth["client_token"])
+        assert client.status("GET", "auth/token/lookup-self") == 200
+        assert server.status("DELETE", path) == 200
+        assert client.status("GET", "auth/token/lookup-self") == (200 if server.is_reference else 403)

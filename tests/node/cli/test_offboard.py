@@ -69,7 +69,7 @@ def test_offboarding_oneself_needs_force_and_reads_the_report_first(vault, stron
     ("words", "message"),
     [
         (("bob",), 'No entity is named "bob"'),
-        (("-mount=up", "bob"), 'No entity has the login "bob" at auth/up/'),
+        (("-mount=up", "bob"), 'No entity has the login "bob" at auth/up/. If its user was deleted'),
         (("-id", "../x"), "-id needs an entity ID"),
         (("/",), "must not be empty"),
         (("-dry-run", "-yes", "ann"), "exclude each other"),

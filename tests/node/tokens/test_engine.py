@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 from support.harness.faults.pauses import BLOCKING_CALLS_MAX, counted_calls
-from support.harness.node import running_node
+from support.harness.node import delete_without_tombstone, running_node
 
 from strongroom_node.core import token_support
 from strongroom_node.sdk import errors
@@ -144,7 +144,7 @@ async def test_renewal_uses_the_current_period_of_the_role(node):
     node.time += 7000
     renewed = await node.request("update", "auth/token/renew", token=auth.client_token)
     assert renewed.auth.lease_duration == 3 * 3600 - 1800 - 7000
-    await node.request("delete", "auth/token/roles/r")
+    await delete_without_tombstone(node, "auth/token/", "role/r")
     error = await node.expect_error("update", "auth/token/renew", token=auth.client_token)
     assert 'original token role "r" could not be found' in error.messages[0]
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from typing import Any
 
 import msgspec
@@ -14,6 +15,7 @@ from strongroom_node.sdk.engine import EngineType, MountContext
 from strongroom_node.sdk.errors import NotFound, UnsupportedOperation, UnsupportedPath
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.intents import Write
+from strongroom_node.sdk.internal._login_records import RecordKind
 from strongroom_node.sdk.internal.named_paths import index_named_paths
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.mount import Mount, MountConfig
@@ -22,7 +24,9 @@ from strongroom_node.sdk.path import PathTable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import Task
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.telemetry.metrics import Metrics
+from strongroom_node.tokens.tombstones import TokenSelector, TombstoneStore
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import VALUE_BYTES_MAX
 from strongroom_storage.transaction import Transaction
@@ -82,7 +86,7 @@ class RecordedEvents:
 class System:
     """A fake of the node services that engines use."""
 
-    def __init__(self, clock: FakeClock, view: StorageView, mount: Mount) -> None:
+    def __init__(self, clock: FakeClock, view: StorageView, mount: Mount, scope_view: StorageView) -> None:
         self.now = clock
         self.namespace = ROOT_NAMESPACE
         self.external_plugins = EmptyCatalog()
@@ -93,6 +97,7 @@ class System:
         self._mount = mount
         self._connections = ExternalSystems(Metrics(), clock)
         self.tasks: dict[tuple[str, str], Task] = {}
+        self.tombstones = TombstoneStore(scope_view, "", {})
 
     def require_host_identity(self, advice: str) -> None:
         self.namespace.require_host_identity(advice)
@@ -140,6 +145,13 @@ class System:
     def prepare_intent(self, request: Request, secret: Secret, **how: Any) -> "DirectIntent":
         """Behave as the node does for a caller that may hold leases."""
         return DirectIntent(self.view, request, secret)
+
+    def end_access(self, tx: Transaction, kind: RecordKind, token_field: str, name: str) -> None:
+        selector = TokenSelector(self._mount.path, token_field)
+        self.tombstones.put(tx, selector, name, self.now(), keeps_leases=kind is RecordKind.ROLE)
+
+    def _count_password_attempt(self, username: str, address: str) -> nullcontext[None]:
+        return nullcontext()
 
     def has_lease(self, lease_id: str) -> bool:
         return False
@@ -199,7 +211,7 @@ class Mounted:
     def __init__(self, store: LocalStore, kind: EngineType, mount: Mount, clock: FakeClock) -> None:
         self.store, self.kind, self.mount, self.clock = store, kind, mount, clock
         self.view = store.barrier.view(mount.storage_prefix)
-        self.system = System(clock, self.view, mount)
+        self.system = System(clock, self.view, mount, store.barrier.view(""))
         if kind.prepare is not None:
             kind.prepare(mount)
         self.engine: Any = kind.create(MountContext(self.view, mount, self.system))
@@ -250,6 +262,12 @@ class Mounted:
         """Return the response data as a client decodes it, or None for an empty response."""
         response = await self.request(operation, path, data, **more)
         return None if response is None else json_of(response)
+
+    def describe_token(self, login: Login) -> str:
+        """Return what the deletions so far do to a login's token: "valid", "ended", or "revoked" with its leases."""
+        entry = TokenEntry(key="", path=self.mount.path + "login", meta=login.metadata, internal=login.internal)
+        tombstone = self.system.tombstones.find(entry)
+        return "valid" if tombstone is None else "ended" if tombstone.keeps_leases else "revoked"
 
     def record_indexes(self, login: Login) -> list[int]:
         """Return the value that the core compares during a login's MFA wait. A change cancels the login."""

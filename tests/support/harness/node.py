@@ -86,6 +86,15 @@ async def running_node(**config):
         await node.core.stop()
 
 
+async def delete_without_tombstone(node, mount_path, key):
+    """Delete a user or role as an earlier release does, which leaves its tokens valid."""
+    components = node.core.components
+    prefix = "token/" if mount_path == "auth/token/" else components.mounts.get(mount_path).storage_prefix
+    with components.scope.view(prefix).transaction() as tx:
+        tx.delete(key)
+    await tx.commit()
+
+
 async def store_policy(components, name, text):
     """Store an ACL policy without the checks of a write, as a takeover or an earlier release does."""
     with components.policies._acl_policies.transaction() as tx:

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.auth.approle import role_id_index
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.transaction import Transaction
 
@@ -62,7 +62,9 @@ def _update_role_id_index(tx: Transaction, name: str, before: Role | None, after
             tx.put(DELETED_ROLES + before.secret_id_prefix, b"")
 
 
-ROLES: Final = Records("role/", Role, field="role_name", on_change=_update_role_id_index)
+ROLES: Final = LoginRecords(
+    "role/", Role, field="role_name", on_change=_update_role_id_index, kind=RecordKind.ROLE, token_field="role_name"
+)
 
 
 class AppRoleEngine(Engine):

@@ -47,6 +47,8 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
     response = _build_login_response(name, role, secret_id_entry, request)
     if secret_id_entry.uses_left and not await consume_use(engine, key):
         raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
+    if (engine.get_role(name) or _PLACEHOLDER_ROLE).secret_id_prefix != role.secret_id_prefix:  # it was just deleted
+        raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
     return response
 
 

@@ -53,6 +53,8 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response:
         )
         put_entry(tx, ACCESS_LIST, instance.id, entry)
     await tx.commit()
+    current_role = engine.get_role(name)  # only a deletion counts here, because the instance has used up its nonce
+    require_unchanged(role.role_id, current_role and current_role.role_id)
     nonce_metadata = {"nonce": new_nonce} if nonce is None and not entry.disallow_reauthentication else {}
     return Response(login=_build_login(engine, role, document, name, tag, nonce_metadata))
 

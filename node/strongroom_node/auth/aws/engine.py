@@ -10,6 +10,7 @@ from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.client import AWS, resolve_endpoint
 from strongroom_node.sdk.cloud.aws.rotation import RootKeyEngine
 from strongroom_node.sdk.errors import UnsupportedPath
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 
@@ -92,7 +93,7 @@ def validate_account_number(text: str) -> str:
 CLIENT_CONFIG: Final = Records("config/client", ClientConfig)
 IDENTITY_CONFIG: Final = Records("config/identity", IdentityConfig, built_in={"": IdentityConfig()})
 STS_ROLES: Final = Records("config/sts/", STSRoleConfig, field="account_id", key=validate_account_number)
-ROLES: Final = Records("role/", Role, field="role")
+ROLES: Final = LoginRecords("role/", Role, field="role", kind=RecordKind.ROLE, token_field="role")
 
 
 class AWSAuthEngine(RootKeyEngine):

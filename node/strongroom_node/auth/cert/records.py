@@ -5,6 +5,7 @@ from typing import Any, Final
 import msgspec
 from cryptography import x509
 
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.transaction import Transaction
@@ -99,4 +100,4 @@ REVOCATION_MARKER_KEY: Final = "revoked"
 """Key that is written whenever a CRL revokes a certificate that it did not list before."""
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
 CRLS: Final = Records("crl/", StoredCRL, on_change=_invalidate_pending_logins)
-ROLES: Final = Records("cert/", Role)
+ROLES: Final = LoginRecords("cert/", Role, kind=RecordKind.ROLE, token_field="cert_name")

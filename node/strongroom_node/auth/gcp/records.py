@@ -5,6 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.sdk.cloud.gcp.mount import GCPConfig
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 
@@ -63,4 +64,4 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-ROLES: Final = Records("role/", Role)
+ROLES: Final = LoginRecords("role/", Role, kind=RecordKind.ROLE, token_field="role")

@@ -2,11 +2,12 @@
 
 import re
 from collections.abc import Iterable
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.sdk.errors import UnsupportedPath
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams, sanitize_policies
 from strongroom_node.sdk.web._engine import WebEngine
@@ -38,14 +39,12 @@ def validate_key(name: str) -> str:
     return name
 
 
-def _declare_policy_map(prefix: str) -> Records[str]:
-    """Declare a map from names to comma-separated policy lists, which are stored as written."""
-    return Records(prefix, str, field="key", key=validate_key, encode=str.encode, decode=bytes.decode)
-
+_POLICY_MAP: Final[dict[str, Any]] = {"field": "key", "key": validate_key, "encode": str.encode, "decode": bytes.decode}
+"""The options of a map from names to comma-separated policy lists, which are stored as written."""
 
 CONFIG: Final = Records("config", Config)
-TEAMS: Final = _declare_policy_map("team/")
-USERS: Final = _declare_policy_map("user/")
+TEAMS: Final = Records("team/", str, **_POLICY_MAP)
+USERS: Final = LoginRecords("user/", str, kind=RecordKind.MAPPED_USER, token_field="username", **_POLICY_MAP)
 
 
 class GitHubEngine(WebEngine):

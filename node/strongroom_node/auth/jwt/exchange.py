@@ -18,7 +18,7 @@ from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.jwt._failures import translate_provider_error
 from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
-from strongroom_node.sdk.login import Login
+from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import WebRequestFailed
@@ -125,10 +125,12 @@ async def build_login(
 
 async def complete_login(engine: JWTEngine, pending_login: OAuthState, login: Login) -> Response:
     """Consume the OAuth state and return the login response. Raise BadRequest if the state was already used."""
+    role = engine.get_role(pending_login.role)
     with engine.view.transaction() as tx:
         if not state.mark_completed(tx, pending_login):
             raise BadRequest(STATE_EXPIRED_MESSAGE)
     await tx.commit()
+    require_unchanged(role, engine.get_role(pending_login.role))
     return Response(login=login)
 
 

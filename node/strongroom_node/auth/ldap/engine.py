@@ -6,6 +6,7 @@ from urllib.parse import unquote
 import msgspec
 
 from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.ldap.settings import Settings
 from strongroom_node.sdk.names.validation import encode_key_segment
@@ -40,7 +41,9 @@ class PolicyMapping(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
 # `key` encodes a name as a storage key segment, and `name_of` decodes it.
-USERS: Final = Records("user/", PolicyMapping, key=encode_key_segment, name_of=unquote)
+USERS: Final = LoginRecords(
+    "user/", PolicyMapping, key=encode_key_segment, name_of=unquote, kind=RecordKind.MAPPED_USER, token_field="username"
+)
 GROUPS: Final = Records("group/", PolicyMapping, key=encode_key_segment, name_of=unquote)
 _DEFAULT_CONFIG: Final = Config()
 

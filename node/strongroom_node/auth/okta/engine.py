@@ -6,6 +6,7 @@ from urllib.parse import unquote
 import msgspec
 
 from strongroom_node.sdk.api import BadRequest, Engine, MountContext, Records, TokenParams, WebClient
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.names.validation import encode_key_segment
 
 
@@ -44,7 +45,9 @@ def build_group_key(name: str) -> str:
 
 
 CONFIG: Final = Records("config", Config)
-USERS: Final = Records("user/", User, key=encode_key_segment, name_of=unquote)
+USERS: Final = LoginRecords(
+    "user/", User, key=encode_key_segment, name_of=unquote, kind=RecordKind.MAPPED_USER, token_field="username"
+)
 GROUPS: Final = Records("group/", tuple[str, ...], key=build_group_key, name_of=unquote)
 """Policies by group name."""
 

@@ -6,6 +6,7 @@ from urllib.parse import unquote
 import msgspec
 
 from strongroom_node.sdk.engine import Engine
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
@@ -48,7 +49,9 @@ def build_user_key(username: str) -> str:
 
 
 CONFIG: Final = Records("config", Config)
-USERS: Final = Records("user/", tuple[str, ...], key=build_user_key, name_of=unquote)
+USERS: Final = LoginRecords(
+    "user/", tuple[str, ...], key=build_user_key, name_of=unquote, kind=RecordKind.MAPPED_USER, token_field="username"
+)
 """Policies by username."""
 
 

@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import UnsupportedPath
-from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.token_fields import TokenParams
 
 _NAME: Final = re.compile(r"\w([\w.@-]*\w)?", re.ASCII)
@@ -38,7 +38,9 @@ def validate_username(name: str) -> str:
     return name
 
 
-USERS: Final = Records("user/", User, field="username", key=validate_username)
+USERS: Final = LoginRecords(
+    "user/", User, field="username", key=validate_username, kind=RecordKind.LOCAL_USER, token_field="username"
+)
 
 
 class UserpassEngine(Engine):

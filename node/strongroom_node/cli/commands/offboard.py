@@ -66,7 +66,10 @@ def _find_entity_id(context: Context) -> str:
         body = {"alias_name": name, "alias_mount_accessor": accessor}
         response = context.call("Error looking up the entity", "PUT", "identity/lookup/entity", body)
         if response.status == 204:
-            raise CommandFailed(f'No entity has the login "{escape_controls(name)}" at auth/{escape_controls(mount)}/')
+            raise CommandFailed(
+                f'No entity has the login "{escape_controls(name)}" at auth/{escape_controls(mount)}/. '
+                "If its user was deleted, give the entity's name without -mount, or its ID with -id"
+            )
         return str(response.data()["id"])
     try:
         return str(context.call("Error reading the entity", "GET", f"identity/entity/name/{name}").data()["id"])

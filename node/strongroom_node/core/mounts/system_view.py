@@ -1,6 +1,7 @@
 """The system view through which one mount's engine accesses the node."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
@@ -9,6 +10,7 @@ from strongroom_cluster.write_tracker import record_external_call
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.hold import MountHold, TakeoverHold
 from strongroom_node.core.mounts.connections import ExternalSystems
+from strongroom_node.core.mounts.deletions import DeletionService
 from strongroom_node.core.mounts.external import ExternalCatalog
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.scheduling.thread_pool import PoolShare
@@ -17,13 +19,15 @@ from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
 from strongroom_node.external_keys.service import ExternalKeyService, MountExternalKeys
+from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.deprecation import renamed_members, renamed_parameters
-from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.errors import CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
+from strongroom_node.sdk.internal._login_records import RecordKind
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation, Request
@@ -55,6 +59,8 @@ class EngineServices:
     tasks: TaskStore
     sync: SyncStore
     external_systems: ExternalSystems
+    lockout: UserLockout
+    deletions: DeletionService
     acl_resolver: ACLResolver
     is_allowed_at: Callable[[Request, str], Awaitable[bool]]
     load_metadata_filter: Callable[[Request, str], Awaitable[Callable[[str], bool]]]
@@ -175,6 +181,23 @@ class MountSystemView:
         return self._services.intents.prepare_intent(
             request, secret, limits, require_mounted, pending_creation, system, due_seconds, hold=self._hold
         )
+
+    def end_access(self, tx: Transaction, kind: RecordKind, token_field: str, name: str) -> None:
+        """End the tokens of a user or role, in the transaction that deletes it."""
+        self._services.deletions.end_record_access(tx, self._mount, kind, token_field, name)
+
+    @contextmanager
+    def _count_password_attempt(self, username: str, address: str) -> Iterator[None]:
+        lockout = self._services.lockout
+        if lockout.is_locked(self._mount, username, address):
+            raise PermissionDenied("the user is locked out after too many wrong passwords: wait, or have it unlocked")
+        try:
+            yield
+        except CredentialsInvalid:
+            lockout.record_failure(self._mount, username, address)
+            raise
+        lockout.check(self._mount, username, address)  # parallel guesses may have locked the user out meanwhile
+        lockout.record_success(self._mount, username, address)
 
     def is_mounted(self) -> bool:
         """Return whether the mount still exists."""

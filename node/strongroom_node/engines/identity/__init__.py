@@ -8,10 +8,12 @@ from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
 from strongroom_node.engines.identity.oidc import run_periodic_cleanup, run_periodic_work
 from strongroom_node.engines.identity.role_id_aliases import rehash_role_id_aliases
 from strongroom_node.identity.offboarding import Offboarder
+from strongroom_node.identity.records import Entity
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
+from strongroom_storage.transaction import Transaction
 
 PATHS = (
     *OIDC_PATHS,
@@ -42,6 +44,7 @@ def declare_identity_engine(
     policies: PolicyStore | None = None,
     authorizers: AuthorizerSource | None = None,
     count_scim_problem: Callable[[str, str], None] = lambda _client, _problem: None,
+    end_entity_access: Callable[[Transaction, Entity], None] = lambda _tx, _entity: None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
 
@@ -61,6 +64,7 @@ def declare_identity_engine(
             policies,
             authorizers,
             count_scim_problem,
+            end_entity_access,
         ),
         paths=PATHS,
         tasks=scim.TASKS,

@@ -85,6 +85,7 @@ class IdentityEngine(Engine):
         policies: PolicyStore | None,
         authorizers: AuthorizerSource | None,
         count_scim_problem: Callable[[str, str], None],
+        end_entity_access: Callable[[Transaction, Entity], None],
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
@@ -96,6 +97,7 @@ class IdentityEngine(Engine):
         self._policies = policies
         self._authorizers = authorizers
         self.count_scim_problem = count_scim_problem
+        self.end_entity_access = end_entity_access
 
     async def load_authorizer(self, request: Request) -> EquivalentAuthorizer:
         """Return the authorizer of a request's caller."""

@@ -154,6 +154,7 @@ async def _delete_entities(engine: IdentityEngine, ids: list[str]) -> None:
             if not has_more:
                 for entity in existing:
                     entities.delete(tx, entity)
+                    engine.end_entity_access(tx, entity)
                 engine.store.mfa.delete_for_entities(tx, [entity.id for entity in existing])
         await tx.commit()
 

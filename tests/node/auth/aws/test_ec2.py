@@ -241,3 +241,22 @@ async def test_instance_login_fails_if_the_role_changes_during_the_aws_call(ec2,
     monkeypatch.setattr(ec2_module, "check_instance", change_role)
     with pytest.raises(BadRequest, match="changed during the login"):
         await login(ec2, sign_pkcs7(build_document(instance)))
+
+
+async def test_deleting_the_role_ends_its_tokens(ec2, instance):
+    result = await login(ec2, sign_pkcs7(build_document(instance)), role="DEV")
+    assert ec2.describe_token(result) == "valid"
+    await ec2.request("delete", "role/dev")
+    assert ec2.describe_token(result) == "ended"
+
+
+async def test_login_fails_if_the_role_is_deleted_while_the_access_list_is_written(ec2, instance, monkeypatch):
+    real = ec2_module.put_entry
+
+    def put_and_delete_role(tx, *arguments):
+        real(tx, *arguments)
+        tx.delete("role/dev")
+
+    monkeypatch.setattr(ec2_module, "put_entry", put_and_delete_role)
+    with pytest.raises(BadRequest, match="changed during the login"):
+        await login(ec2, sign_pkcs7(build_document(instance)))

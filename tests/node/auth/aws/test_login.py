@@ -179,3 +179,11 @@ async def test_renewal_under_a_wildcard_arn_is_denied_after_the_iam_role_is_recr
     request = Request(Operation.RENEW, "auth/token/renew-self", auth=TokenEntry(key="h"), secret_data=predecessor)
     with pytest.raises(PermissionDenied, match="principal no longer exists"):
         await ENGINE.renew_login(mount.engine, request)
+
+
+async def test_deleting_the_role_ends_its_tokens(mount, aws):
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/*")
+    result = await login(mount, aws.make_user("gus"))
+    assert mount.describe_token(result) == "valid"
+    await mount.request("delete", "role/R")
+    assert mount.describe_token(result) == "ended"

@@ -6,6 +6,7 @@ import pytest
 from joserfc.jwk import RSAKey
 from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
 from support.harness.clients.external_groups import create_external_group, list_identity_policies
+from support.harness.node import delete_without_tombstone
 
 from strongroom_node.auth.azure import login
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
@@ -53,7 +54,7 @@ async def test_a_virtual_machine_logs_in_and_renews(node, azure, vm, permit):
     assert (alias["name"], alias["metadata"]) == (vm.principal_id, metadata)
     await node.request("update", "auth/azure/role/app", token_ttl=60)
     assert (await node.request("update", "auth/token/renew-self", auth.client_token)).auth.lease_duration == 60
-    await node.request("delete", "auth/azure/role/app")
+    await delete_without_tombstone(node, "auth/azure/", "role/app")
     assert "role no longer exists" in str(await node.expect_error("update", "auth/token/renew-self", auth.client_token))
 
 
@@ -311,3 +312,10 @@ async def test_login_that_bound_groups_reject_changes_no_membership(node, azure,
     with pytest.raises(BadRequest, match="groups not authorized"):
         await log_in(node, azure.issue_token(vm, groups=["g2"]))
     assert await list_identity_policies(node, auth) == ["g1"]
+
+
+async def test_deleting_the_role_ends_its_tokens(node, azure, vm):
+    await write_role(node, bound_service_principal_ids=vm.principal_id)
+    auth = await log_in(node, azure.issue_token(vm))
+    await node.request("delete", "auth/azure/role/app")
+    assert "invalid token" in str(await node.expect_error("read", "auth/token/lookup-self", auth.client_token))

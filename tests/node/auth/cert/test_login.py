@@ -159,3 +159,11 @@ async def test_login_has_the_result_and_the_message_that_it_has_in_vault(cert, k
                 await cert.login(case.client)
         else:
             assert await cert.login(case.client), name
+
+
+async def test_deleting_the_role_ends_its_tokens(cert, ca):
+    await cert.role("web", ca)
+    result = await cert.login(ca.issue("ann"))
+    assert cert.describe_token(result) == "valid"
+    await cert.request("delete", "certs/web")
+    assert cert.describe_token(result) == "ended"

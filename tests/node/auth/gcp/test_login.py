@@ -6,6 +6,7 @@ from support.fakes.gcp import PROJECT
 from support.fakes.gcp.iam import SigningKey
 from support.fakes.gcp.mounts import running_gcp_node
 from support.harness.clients.external_groups import create_external_group, list_identity_policies
+from support.harness.node import delete_without_tombstone
 
 from strongroom_node.auth.gcp import login
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable
@@ -226,7 +227,7 @@ async def test_renewal_rechecks_the_instance_and_the_role(node, gcp, web, instan
     assert "bound label" in await explain_failed_renewal(node, auth)
     await write_role(node, token_policies="other")
     assert "policies have changed" in await explain_failed_renewal(node, auth)
-    await node.request("delete", "auth/gcp/role/web")
+    await delete_without_tombstone(node, "auth/gcp/", "role/web")
     assert "no longer exists" in await explain_failed_renewal(node, auth)
 
 
@@ -265,7 +266,7 @@ async def test_login_fails_if_the_role_changes_while_gcp_is_queried(node, web, m
 async def test_iam_token_is_not_renewed_if_its_role_is_recreated_as_a_gce_role(node, web):
     await write_role(node, type="iam", bound_service_accounts=web.email)
     auth = await log_in(node, sign(node, web))
-    await node.request("delete", "auth/gcp/role/web")
+    await delete_without_tombstone(node, "auth/gcp/", "role/web")
     await write_role(node, type="gce", bound_projects=PROJECT, bound_zones="us-east1-b")
     assert "no longer exists" in await explain_failed_renewal(node, auth)
 
@@ -296,3 +297,10 @@ async def test_role_without_group_aliases_sheds_no_restriction(node, web, metada
     assert await list_identity_policies(node, auth) == ["folder-22"]
     await node.request("update", "identity/group/name/folder-22", policies=f"folder-22,project-{PROJECT}")
     assert 'log in with the role "all"' in await explain_rejection(node, sign(node, web), PermissionDenied)
+
+
+async def test_deleting_the_role_ends_its_tokens(node, web):
+    await write_role(node, type="iam", bound_service_accounts=web.email)
+    auth = await log_in(node, sign(node, web))
+    await node.request("delete", "auth/gcp/role/web")
+    assert "invalid token" in await explain_failed_renewal(node, auth)

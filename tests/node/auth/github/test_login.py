@@ -222,3 +222,11 @@ async def test_renewal_past_a_lowered_max_ttl_changes_no_membership(mount, githu
         await node.request("update", "auth/github/config", token_max_ttl=120)
         await node.request("update", "auth/token/renew-self", auth.client_token)
         assert await list_identity_policies(node, auth) == []
+
+
+async def test_deleting_a_user_mapping_revokes_its_tokens(mount, github):
+    await mount.request("update", "map/users/ann", {"value": "mine"})
+    result = (await login(mount, github.token("Ann", ["acme"], {"acme": []}))).login
+    assert mount.describe_token(result) == "valid"
+    await mount.request("delete", "map/users/ann")
+    assert mount.describe_token(result) == "revoked"

@@ -281,3 +281,24 @@ async def test_provider_failure_in_the_code_exchange_is_not_the_callers_error(
     with pytest.raises(SystemUnreachable, match=f"Error exchanging oidc code: .* status {status}") as raised:
         await oidc_mount.finish(callback)
     assert type(raised.value) is error_type
+
+
+async def test_deleting_the_role_ends_its_tokens(oidc_mount, provider):
+    result = await oidc_mount.finish(provider.browse(await oidc_mount.start_login()))
+    assert oidc_mount.describe_token(result) == "valid"
+    await oidc_mount.request("delete", "role/people")
+    assert oidc_mount.describe_token(result) == "ended"
+
+
+async def test_login_fails_if_the_role_is_deleted_while_the_state_is_consumed(oidc_mount, provider):
+    callback = provider.browse(await oidc_mount.start_login())
+    real = state.mark_completed
+
+    def complete_and_delete_role(tx, pending_login):
+        tx.delete("role/people")
+        return real(tx, pending_login)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(state, "mark_completed", complete_and_delete_role)
+        with pytest.raises(BadRequest, match="changed during the login"):
+            await oidc_mount.finish(callback)

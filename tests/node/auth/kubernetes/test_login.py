@@ -407,3 +407,10 @@ async def test_malformed_header_or_signature_is_denied_instead_of_failing(mount,
     claims = {"kubernetes.io": {"namespace": "prod", "serviceaccount": {"name": "web", "uid": "u"}}}
     segments = [encode_base64url(json.dumps(part).encode()) for part in ({"alg": "ES256", **header}, claims)]
     await expect_denial(mount, ".".join([*segments, signature]))
+
+
+async def test_deleting_the_role_ends_its_tokens(mount, cluster):
+    result = await login(mount, cluster.token())
+    assert mount.describe_token(result) == "valid"
+    await mount.request("delete", "role/web")
+    assert mount.describe_token(result) == "ended"

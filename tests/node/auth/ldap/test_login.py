@@ -267,3 +267,11 @@ async def test_userfilter_that_truncates_an_escape_sequence_fails_with_a_descrip
     assert (await ldap.login("ann", "ann-pw")).login.alias == "ann"
     with pytest.raises(BadRequest, match="userfilter is invalid for this username: a backslash"):
         await ldap.login("a*", "pw")
+
+
+async def test_deleting_a_user_mapping_revokes_its_tokens(ldap):
+    await ldap.request("update", "users/ann", {"policies": "mine"})
+    result = (await ldap.login("Ann", "ann-pw")).login
+    assert ldap.describe_token(result) == "valid"
+    await ldap.request("delete", "users/ANN")
+    assert ldap.describe_token(result) == "revoked"

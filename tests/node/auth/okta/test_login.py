@@ -189,3 +189,13 @@ async def test_rejected_renewal_changes_no_membership(node, okta):
     okta.groups = ["Shop"]
     assert "have changed" in str(await node.expect_error("update", "auth/token/renew-self", auth.client_token))
     assert await list_identity_policies(node, auth) == ["search"]
+
+
+async def test_deleting_a_user_mapping_revokes_a_login_under_the_short_name_and_keeps_the_alias(node):
+    auth = (await node.request(*LOGIN, password=PASSWORD)).auth
+    await node.request("delete", "auth/okta/users/ann@example.com")
+    assert "invalid token" in str(await node.expect_error("read", "auth/token/lookup-self", auth.client_token))
+    later = (await node.request(*LOGIN, password=PASSWORD)).auth
+    assert (await node.request("read", "auth/token/lookup-self", later.client_token)).data[
+        "entity_id"
+    ] == auth.entity_id

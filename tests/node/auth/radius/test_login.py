@@ -42,7 +42,9 @@ async def test_login_returns_registered_or_unregistered_user_policies(radius, fa
     assert (await radius.login("Zoë", "paß-wort, und zwar ein langes")).token.policies == ("guest", "all")
     response = await radius.request("update", "login", {"username": "ann", "password": "ann-pw"})
     assert response.login.alias == "ann"
+    assert radius.describe_token(result) == "valid"
     await radius.request("delete", "users/Ann")
+    assert radius.describe_token(result) == "revoked"
     assert await radius.request("read", "users/ann") is None
 
 

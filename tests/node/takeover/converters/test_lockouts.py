@@ -43,7 +43,9 @@ async def test_lockouts_apply_until_they_expire_or_are_unlocked(tmp_path):
         assert [await is_locked(node, name, "team/") for name in ("ann", "old")] == [False, True]
 
         await node.request("update", f"sys/locked-users/{accessor}/unlock/Bob")
-        await ImportedLockouts(node.core.store.barrier).delete("root", accessor, "cyd")  # as another active node does
+        with node.core.components.scope.view("").transaction() as tx:  # as another active node does
+            ImportedLockouts(node.core.store.barrier).delete_in_transaction(tx, "root", accessor, "cyd")
+        await tx.commit()
         node.time += 200
         await become_active_again(node)
         assert [await is_locked(node, name) for name in ("ann", "bob", "cyd", "eve")] == [True, False, False, False]

@@ -117,7 +117,7 @@ async function openRole(page) {
 async function deleteRole({ path, mount }, name) {
 	const isDone = await confirmAction({
 		title: `Delete ${name}?`,
-		text: "Its secret IDs stop working, and its tokens cannot be renewed. Its policies stay.",
+		text: "Its secret IDs and tokens stop working. Their leased secrets run to their expiry, and its policies stay.",
 		action: "Delete",
 		name,
 		run: () => remove(path),

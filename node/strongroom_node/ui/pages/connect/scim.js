@@ -22,7 +22,7 @@ const ATTRIBUTES = [
 ];
 
 // While the role is open, anyone with auth/token/create/* can get a token from it that outlives their deactivation.
-// It cannot be deleted, because each renewal reads it.
+// It cannot be deleted, because that ends its token.
 const CLOSED_ROLE = { allowed_entity_aliases: [], disallowed_policies_glob: ["*"] };
 const buildOpenRole = (name) => ({
 	orphan: true,

@@ -165,9 +165,17 @@ export function isRestorable(endpoint, data, related) {
 	);
 }
 
+/** Return what the deletion of an auth method's user or role ends, which no undo brings back; "" for other records. */
+function describeEndedAccess({ template }, mount) {
+	const kind = mount.path.startsWith("auth/") && template.match(/\/(users|roles?|certs)\/\{\w+\}$/)?.[1];
+	if (kind === "users") return " The user's tokens and leased secrets are revoked.";
+	return kind ? " Its tokens stop working, and their leased secrets run to their expiry." : "";
+}
+
 async function confirmDeletion({ endpoint, values, mount }, { path, name, data, canCreate, related }) {
 	const parent = endpoint.list ? `${fillTemplate(endpoint.list.template, values)}/` : mount.path;
-	const isReversible = canCreate && isRestorable(endpoint, data, related);
+	const effect = describeEndedAccess(endpoint, mount);
+	const isReversible = !effect && canCreate && isRestorable(endpoint, data, related);
 	async function run() {
 		if (!isReversible) return remove(path).then(({ warnings }) => announceResult(`Deleted ${name}.`, warnings));
 		const readValues = async () => pickWritable(await readRecord(endpoint, path), endpoint.fields);
@@ -185,7 +193,7 @@ async function confirmDeletion({ endpoint, values, mount }, { path, name, data, 
 	}
 	const text = isReversible
 		? "You can undo this afterwards."
-		: `${path} will be deleted, with everything that depends on it.`;
+		: `${path} will be deleted, with everything that depends on it.${effect}`;
 	const typed = isReversible ? null : path.split("/").at(-1);
 	if (await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name: typed, run })) navigate(parent);
 }

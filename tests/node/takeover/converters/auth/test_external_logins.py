@@ -98,4 +98,4 @@ async def test_azure_mount_uses_the_secret_of_a_pending_rotation(tmp_path, azure
         ).auth
         assert (await node.request(*RENEW, token)).auth
         await node.request("delete", "auth/azure/role/app")
-        assert "no longer exists" in str(await node.expect_error(*RENEW, token))
+        assert "invalid token" in str(await node.expect_error(*RENEW, token))

@@ -1,0 +1,139 @@
+"""End what a deleted user, role or entity has granted: a tombstone invalidates its tokens, and a task removes them.
+
+See docs/design/access.md#deleted-users-and-roles.
+"""
+
+from contextlib import suppress
+from typing import Final
+
+import structlog
+
+from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.expiration.ended_tokens import remove_tokens
+from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
+from strongroom_node.expiration.tasks import TaskStore, build_task_key
+from strongroom_node.identity import entities, scim
+from strongroom_node.identity.imported_lockouts import ImportedLockouts
+from strongroom_node.identity.lockout import UserLockout
+from strongroom_node.identity.records import Entity
+from strongroom_node.identity.store import IdentityStore
+from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
+from strongroom_node.sdk.internal._login_records import RecordKind
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.tasks import Task
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.record import decode_entry
+from strongroom_node.tokens.store import TokenStore
+from strongroom_node.tokens.tombstones import ENTITY_FIELD, PREFIX, TokenSelector
+from strongroom_storage.transaction import Transaction
+
+TASK_KIND: Final = "remove-tokens"
+
+_PERSONAL_MOUNT_TYPES: Final = frozenset({"github", "ldap", "oidc", "okta", "radius", "userpass"})
+"""The auth methods whose entities are people. A mount of the type `jwt` usually serves jobs and applications."""
+
+_log = structlog.get_logger("expiration")
+
+
+class DeletionService:
+    """Ends the access of one namespace's deleted users, roles and entities."""
+
+    def __init__(
+        self,
+        tokens: TokenStore,
+        identity: IdentityStore,
+        mounts: MountTable,
+        tasks: TaskStore,
+        lockout: UserLockout,
+        imported_lockouts: ImportedLockouts,
+    ) -> None:
+        self._tokens = tokens
+        self._tombstones = tokens.tombstones
+        self._identity = identity
+        self._mounts = mounts
+        self._tasks = tasks
+        self._lockout = lockout
+        self._imported_lockouts = imported_lockouts
+
+    def end_record_access(self, tx: Transaction, mount: Mount, kind: RecordKind, token_field: str, name: str) -> None:
+        """End the access of a user or role, in the transaction that deletes it."""
+        self._put_tombstone(tx, TokenSelector(mount.path, token_field), name, keeps_leases=kind is RecordKind.ROLE)
+        if kind is RecordKind.ROLE:
+            return
+        identity_tx = tx.for_view(self._identity.view)
+        entity = entities.get_by_alias(identity_tx, mount.accessor, name)
+        if entity is not None:
+            self._revoke_logins(tx, mount, entity)  # the person may have logged in under another spelling
+        if kind is RecordKind.LOCAL_USER:
+            self._lockout.unlock(mount.accessor, name)
+            self._imported_lockouts.delete_in_transaction(tx, self._tokens.namespace.id, mount.accessor, name)
+            if entity is not None:
+                self._remove_alias(identity_tx, mount, entity)
+
+    def end_entity_access(self, tx: Transaction, entity: Entity) -> None:
+        """Revoke the tokens and leases of a person's logins, in the transaction that deletes their entity."""
+        for alias in entity.aliases:
+            mount = self._mounts.get_by_accessor(alias.mount_accessor)
+            if mount is not None and mount.type in _PERSONAL_MOUNT_TYPES:
+                self._revoke_logins(tx, mount, entity)
+
+    def _revoke_logins(self, tx: Transaction, mount: Mount, entity: Entity) -> None:
+        for entity_id in (entity.id, *entity.merged_ids):
+            self._put_tombstone(tx, TokenSelector(mount.path, ENTITY_FIELD), entity_id, keeps_leases=False)
+
+    def _put_tombstone(self, tx: Transaction, selector: TokenSelector, name: str, *, keeps_leases: bool) -> None:
+        now = self._tokens.now()
+        self._tombstones.put(tx, selector, name, now, keeps_leases=keeps_leases)
+        # The task belongs to `sys/`, so that it also runs after the auth method is disabled.
+        key = build_task_key(self._mounts.all()["sys/"].accessor, TASK_KIND, selector.mount_path.removesuffix("/"))
+        self._tasks.put(tx, key, Task(at=now, system=TASK_KIND))
+
+    def _remove_alias(self, tx: Transaction, mount: Mount, entity: Entity) -> None:
+        client = scim.get_owner(tx, "user", entity.id)
+        if client is not None and client.alias_mount_accessor == mount.accessor:
+            return  # the provider decides to whom the name belongs
+        if (alias := entity.get_alias(mount.accessor)) is not None:
+            entities.remove_alias(tx, entity, alias.id, self._identity.now())
+
+    async def remove_invalidated_tokens(self, task_name: str) -> float | None:
+        """Remove the tokens of a mount's tombstones in one scan, then the tombstones. It may be interrupted.
+
+        Returns the current time if the mount has later tombstones, and otherwise None.
+        """
+        mount_path = task_name + "/"
+        view = self._tombstones.view.sub_view(PREFIX + mount_path)
+        pages = [
+            {key: view.get(key) for key in keys} async for keys in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR)
+        ]
+        await self._remove_mount_tokens(mount_path)
+        for page in pages:
+            with view.transaction() as tx:
+                for key, packed in page.items():
+                    if tx.get(key) == packed:  # otherwise it is a later one, whose tokens the scan may have missed
+                        tx.delete(key)
+            await tx.commit()
+        with view.transaction() as tx:
+            is_complete = self._tombstones.delete_selectors(tx, mount_path)
+        await tx.commit()
+        return None if is_complete else self._tokens.now()
+
+    async def _remove_mount_tokens(self, mount_path: str) -> None:
+        prefix = "lease/id/" + mount_path
+        count = 0
+        async for names in iter_key_pages(self._tombstones.view, prefix, FOREGROUND_DELAY_FACTOR):
+            entries = [entry for name in names if (entry := self._read_invalidated_token(prefix + name)) is not None]
+            if entries:
+                await remove_tokens(self._tokens, entries)
+                count += len(entries)
+        if count:
+            _log.info("tokens of deleted users or roles removed", mount=mount_path, count=count)
+
+    def _read_invalidated_token(self, lease_key: str) -> TokenEntry | None:
+        """Read a lease's token past the cache, which holds the tokens in use. A corrupt record cannot be used."""
+        view = self._tombstones.view
+        with suppress(*DECODE_ERRORS):
+            lease = decode_lease(view.get(lease_key) or b"")
+            if lease.is_token:
+                entry = decode_entry(view.get("token/id/" + lease.token) or b"")
+                return None if self._tombstones.find(entry) is None else entry
+        return None

@@ -1,0 +1,383 @@
+"""Deleting a user, a role or an entity ends its tokens at once, and a task removes them."""
+
+import asyncio
+
+import pytest
+from support.harness.namespaces import list_keys
+from support.harness.node import running_node
+from support.samples.people import People
+
+from strongroom_node.auth.approle import secret_id_store
+from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.mounts import deletions
+from strongroom_node.core.token_support import CoreTokenSupport
+from strongroom_node.identity.imported_lockouts import ImportedLockout
+from strongroom_node.sdk.errors import BadRequest, InvalidToken, PermissionDenied
+
+RECORDS = {"role": "auth/approle/role/", "user": "auth/userpass/users/", "token role": "auth/token/roles/"}
+ROLES = ("role", "token role")
+LEASE_SECONDS = 600
+PASSWORD = "correct-horse"
+
+
+class Logins(People):
+    """Users and roles of each kind in one namespace, whose tokens have the policy `all`."""
+
+    prefix = ""
+
+    async def create(self, kind, name="a", **fields):
+        fields |= {
+            "role": {"token_policies": "all", "role_id": f"id-{name}"},
+            "user": {"token_policies": "all", "password": PASSWORD},
+            "token role": {"allowed_policies": "all", "orphan": True},
+        }[kind]
+        await self.write(self.prefix + RECORDS[kind] + name, **fields)
+
+    async def delete(self, kind, name="a"):
+        await self.node.request("delete", self.prefix + RECORDS[kind] + name)
+
+    async def authenticate(self, kind, name="a"):
+        if kind == "user":
+            return (await self.write(f"{self.prefix}auth/userpass/login/{name}", "", password=PASSWORD)).auth
+        if kind == "token role":
+            return (await self.write(f"{self.prefix}auth/token/create/{name}")).auth
+        secret_id = (await self.write(f"{self.prefix}auth/approle/role/{name}/secret-id")).data["secret_id"]
+        return (
+            await self.write(f"{self.prefix}auth/approle/login", "", role_id=f"id-{name}", secret_id=secret_id)
+        ).auth
+
+    async def issue(self, kind, name="a", **fields):
+        """Write a record, and return a token of it."""
+        await self.create(kind, name, **fields)
+        return (await self.authenticate(kind, name)).client_token
+
+    async def lease(self, token, prefix=""):
+        return (await self.node.request("read", prefix + "db/creds", token)).secret.lease_id
+
+    async def list_valid(self, *tokens):
+        return [token for token in tokens if await self.is_valid(token, "team/")]
+
+    def list_tombstones(self):
+        return [key for key in list_keys(self.node) if "lease/tombstone/" in key]
+
+
+@pytest.fixture
+async def logins():
+    """The removal task makes progress only within `run_due_work`."""
+    async with running_node() as node:
+        logins = await Logins(node).set_up()
+        for prefix in ("", "team/"):
+            for method in ("approle", "userpass"):
+                await logins.write(f"{prefix}sys/auth/{method}", type=method)
+        await logins.run_due_work(60)  # tasks start some seconds after a node becomes active
+        run_due_work = logins.run_due_work
+        is_running = asyncio.Event()
+        remove = deletions.DeletionService.remove_invalidated_tokens
+
+        async def remove_when_allowed(service, name):
+            await is_running.wait()
+            return await remove(service, name)
+
+        async def allow_due_work(seconds=0.0):
+            is_running.set()
+            await run_due_work(seconds)
+            is_running.clear()
+
+        logins.run_due_work = allow_due_work
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(deletions.DeletionService, "remove_invalidated_tokens", remove_when_allowed)
+            yield logins
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize("kind", RECORDS)
+async def test_deletion_ends_tokens_and_descendants_before_the_task_and_for_good(logins, kind, prefix):
+    logins.prefix = prefix
+    token = await logins.issue(kind)
+    bystander = await logins.issue(kind, "ab")
+    child = await logins.create_token(token, prefix + "auth/token/create")
+    team_child = await logins.create_token(child, "team/auth/token/create")
+    tokens = [
+        token,
+        child,
+        team_child,
+        await logins.create_token(team_child, "team/auth/token/create"),
+        await logins.create_token(child, "team/auth/token/create", type="batch"),
+    ]
+    assert await logins.list_valid(*tokens) == tokens
+    await logins.delete(kind)
+    with pytest.raises(InvalidToken):  # an agent logs in again only after this error
+        await logins.node.request("read", prefix + "kv/data/db", token)
+    assert await logins.list_valid(*tokens, bystander) == [bystander]
+    assert logins.list_tombstones()
+    await logins.run_due_work()
+    assert await logins.list_valid(*tokens, bystander) == [bystander]
+    assert logins.list_tombstones() == []
+
+
+@pytest.mark.parametrize("kind", RECORDS)
+async def test_record_of_the_same_name_revives_no_token_and_keeps_its_own(logins, kind):
+    first = await logins.issue(kind)
+    await logins.delete(kind)
+    second = await logins.issue(kind)
+    child = await logins.create_token(second)
+    await logins.write("auth/token/renew-self", second)
+    assert await logins.list_valid(first, second, child) == [second, child]
+    await logins.run_due_work()
+    assert await logins.list_valid(first, second, child) == [second, child]
+    await logins.delete(kind)
+    assert await logins.list_valid(first, second, child) == []
+
+
+async def test_second_deletion_during_the_scan_is_not_forgotten(logins, monkeypatch):
+    tokens = [await logins.issue("role")]
+    await logins.delete("role")
+    scan = deletions.DeletionService._remove_mount_tokens
+
+    async def scan_then_replace_the_role(service, mount_path):
+        await scan(service, mount_path)
+        if len(tokens) == 1:
+            tokens.append(await logins.issue("role"))
+            await logins.delete("role")
+
+    monkeypatch.setattr(deletions.DeletionService, "_remove_mount_tokens", scan_then_replace_the_role)
+    await logins.run_due_work()
+    assert (len(tokens), await logins.list_valid(*tokens), logins.list_tombstones()) == (2, [], [])
+
+
+async def test_deletion_affects_only_its_own_mount_and_namespace(logins):
+    user = await logins.issue("user")
+    logins.prefix = "team/"
+    team_role = await logins.issue("role")
+    logins.prefix = ""
+    await logins.write("sys/auth/approle2", type="approle")
+    await logins.write("auth/approle2/role/a", role_id="id", bind_secret_id=False, token_bound_cidrs="127.0.0.1")
+    await logins.write("auth/approle2/role/a", token_policies="all")
+    other_mount = (await logins.write("auth/approle2/login", "", role_id="id")).auth.client_token
+    impostor = await logins.create_token("root", meta={"role_name": "a"})
+    other_case = await logins.issue("token role", "A")
+    for kind in ROLES:
+        await logins.create(kind)
+        await logins.delete(kind)
+    tokens = [user, team_role, other_mount, impostor, other_case]
+    assert await logins.list_valid(*tokens) == tokens
+    await logins.run_due_work()
+    assert await logins.list_valid(*tokens) == tokens
+
+
+@pytest.mark.parametrize("kind", RECORDS)
+async def test_changing_a_record_or_deleting_a_missing_one_ends_nothing(logins, kind):
+    token = await logins.issue(kind)
+    await logins.create(kind, token_num_uses=9)
+    await logins.delete(kind, "missing")
+    assert (await logins.list_valid(token), logins.list_tombstones()) == ([token], [])
+
+
+# --- leases
+
+
+async def create_leases(logins, token):
+    """Return leases of a token, of its child and of its batch child, here and in a descendant namespace."""
+    owners = [token, await logins.create_token(token), await logins.create_token(token, type="batch")]
+    return {await logins.lease(owner, prefix) for owner in owners for prefix in ("", "team/")}
+
+
+async def test_deleting_a_user_revokes_its_leases(logins):
+    await create_leases(logins, await logins.issue("user"))
+    kept = await logins.lease(await logins.issue("user", "b"))
+    await logins.delete("user")
+    await logins.run_due_work()
+    assert logins.accounts.existing == {kept}
+
+
+@pytest.mark.parametrize("kind", ROLES)
+async def test_leases_of_a_deleted_role_run_to_their_expiry_and_no_renewal_extends_them(logins, kind):
+    leases = await create_leases(logins, await logins.issue(kind))
+    await logins.delete(kind)
+    await logins.run_due_work(LEASE_SECONDS - 10)
+    assert logins.accounts.existing == leases
+    assert [key for key in list_keys(logins.node) if "lease/token/" in key or "token/parent/" in key] == []
+    for lease_id in leases:
+        assert (await logins.write("sys/leases/renew", lease_id=lease_id)).secret.ttl == 10
+    await logins.run_due_work(11)
+    assert logins.accounts.existing == set()
+
+
+async def test_token_with_more_leases_than_fit_in_one_transaction_keeps_all(logins):
+    token = await logins.issue("role")
+    leases = {await logins.lease(token) for _ in range(70)}
+    await logins.delete("role")
+    await logins.run_due_work()
+    assert (logins.accounts.existing, logins.list_tombstones()) == (leases, [])
+
+
+@pytest.mark.parametrize(("deleted_after", "is_kept"), [(59, True), (60, False)])
+async def test_token_that_expires_before_the_task_reaches_it_keeps_its_leases(logins, deleted_after, is_kept):
+    lease_id = await logins.lease(await logins.issue("role", token_ttl=60))
+    logins.node.time += deleted_after
+    await logins.delete("role")
+    logins.node.time += 2
+    await logins.node.core.components.expiration.scan_due(with_tasks=False)
+    await logins.run_due_work()
+    assert (lease_id in logins.accounts.existing) == is_kept
+
+
+@pytest.mark.parametrize("limit", ["token_max_ttl", "token_explicit_max_ttl"])
+async def test_deleting_a_role_does_not_let_a_lease_outlast_the_limit_of_its_token(logins, limit):
+    leases = await create_leases(logins, await logins.issue("role", token_ttl=60, **{limit: 120}))
+    await logins.delete("role")
+    await logins.run_due_work()
+    await logins.run_due_work(119)
+    assert logins.accounts.existing == leases
+    await logins.run_due_work(2)
+    assert logins.accounts.existing == set()
+
+
+async def test_offboarding_revokes_the_leases_that_a_deleted_role_has_left(logins):
+    await logins.create("role")
+    auth = await logins.authenticate("role")
+    await create_leases(logins, auth.client_token)
+    await logins.lease(await logins.create_token(auth.client_token, "team/auth/token/create"), "team/")
+    await logins.delete("role")
+    await logins.run_due_work()
+    await logins.offboard(auth)
+    await logins.run_due_work()
+    assert logins.accounts.existing == set()
+
+
+async def test_revoking_the_mount_before_the_task_runs_revokes_the_leases(logins):
+    await logins.lease(await logins.issue("role"))
+    await logins.delete("role")
+    await logins.write("sys/leases/revoke-prefix/auth/approle")
+    await logins.run_due_work()
+    assert logins.accounts.existing == set()
+
+
+@pytest.mark.parametrize(("kind", "is_kept"), [("user", False), ("role", True)])
+async def test_deleting_an_entity_revokes_the_leases_of_a_person_but_not_of_an_application(logins, kind, is_kept):
+    await logins.create(kind)
+    auth = await logins.authenticate(kind)
+    lease_id = await logins.lease(auth.client_token)
+    target = (await logins.write("identity/entity", name="target")).data["id"]
+    await logins.write("identity/entity/merge", to_entity_id=target, from_entity_ids=[auth.entity_id])
+    await logins.node.request("delete", f"identity/entity/id/{target}")
+    later = (await logins.authenticate(kind)).client_token
+    await logins.run_due_work()
+    assert (lease_id in logins.accounts.existing) == is_kept
+    assert await logins.list_valid(auth.client_token, later) == [later]
+
+
+# --- a namesake
+
+
+async def test_namesake_of_a_deleted_user_gets_neither_its_entity_nor_its_lockout(logins):
+    await logins.create("user")
+    first = await logins.authenticate("user")
+    await logins.write("identity/group", name="admins", policies=["admin"], member_entity_ids=[first.entity_id])
+    for _ in range(5):
+        await logins.node.expect_error("update", "auth/userpass/login/a", "", password="wrong")
+    components = logins.node.core.components
+    with components.scope.view("").transaction() as tx:
+        accessor = components.mounts.get("auth/userpass/").accessor
+        components.imported_lockouts.put(tx, ImportedLockout("root", accessor, "a", logins.node.time + 900))
+    await tx.commit()
+    with pytest.raises(PermissionDenied):
+        await logins.authenticate("user")
+    await logins.delete("user", "A")
+    await logins.create("user")
+    second = await logins.authenticate("user")
+    assert (second.entity_id != first.entity_id, second.identity_policies or []) == (True, [])
+    assert (await logins.node.request("read", f"identity/entity/id/{first.entity_id}")).data["aliases"] == []
+    assert list_keys(logins.node, "core/takeover/lockouts") == ["salt"]
+
+
+async def test_deleting_a_user_keeps_an_alias_that_a_scim_client_manages(logins):
+    accessor = logins.node.core.components.mounts.get("auth/userpass/").accessor
+    await logins.write(
+        "identity/scim/client/hr", access_grant_principal=logins.ann.entity_id, alias_mount_accessor=accessor
+    )
+    user = {"schemas": ["urn:ietf:params:scim:schemas:core:2.0:User"], "userName": "a", "externalId": "a"}
+    await logins.write("identity/scim/v2/Users", logins.ann.client_token, **user)
+    await logins.create("user")
+    first = await logins.authenticate("user")
+    await logins.delete("user")
+    await logins.create("user")
+    second = await logins.authenticate("user")
+    assert second.entity_id == first.entity_id
+    assert await logins.list_valid(first.client_token, second.client_token) == [second.client_token]
+
+
+async def test_namespace_at_its_byte_limit_can_delete_a_role(logins):
+    logins.prefix = "team/"
+    token = await logins.issue("token role")
+    await logins.write("sys/quotas/namespace/team", max_bytes=1)
+    await logins.delete("token role")
+    assert await logins.list_valid(token) == []
+
+
+# --- logins in flight
+
+
+def interrupt_once(monkeypatch, kind, interruption):
+    """Run `interruption` at the last wait before the next token of this kind of record is stored."""
+    owner, name = (
+        (CoreTokenSupport, "require_approval_and_mfa_inherited")
+        if kind == "token role"
+        else (LoginProcessor, "_apply_updates")
+    )
+    real = getattr(owner, name)
+
+    async def interrupted(*arguments):
+        monkeypatch.setattr(owner, name, real)
+        await real(*arguments)
+        await interruption()
+
+    monkeypatch.setattr(owner, name, interrupted)
+
+
+@pytest.mark.parametrize("stage", ["in flight", "applied", "recreated"])
+@pytest.mark.parametrize("kind", RECORDS)
+async def test_login_fails_if_its_record_is_deleted_meanwhile(logins, monkeypatch, kind, stage):
+    await logins.create(kind)
+
+    async def delete():
+        if stage == "in flight":
+            deletion = logins.delete(kind)
+            deletion.send(None)  # up to the wait for its commit
+            deletion.close()
+            return
+        await logins.delete(kind)
+        if stage == "recreated":
+            await logins.run_due_work()
+            await logins.create(kind)
+
+    interrupt_once(monkeypatch, kind, delete)
+    with pytest.raises(BadRequest, match="deleted or changed during the request"):
+        await logins.authenticate(kind)
+
+
+@pytest.mark.parametrize("change", ["update", "other deletion"])
+@pytest.mark.parametrize("kind", RECORDS)
+async def test_login_passes_if_its_record_is_updated_or_another_is_deleted(logins, monkeypatch, kind, change):
+    await logins.create(kind)
+    await logins.create(kind, "b")
+    interrupt_once(
+        monkeypatch,
+        kind,
+        lambda: logins.create(kind, token_num_uses=9) if change == "update" else logins.delete(kind, "b"),
+    )
+    assert await logins.list_valid((await logins.authenticate(kind)).client_token)
+
+
+async def test_approle_login_fails_if_its_role_is_replaced_while_a_use_is_consumed(logins, monkeypatch):
+    await logins.create("role", secret_id_num_uses=2)
+
+    async def consume_then_replace_the_role(engine, key):
+        is_consumed = await secret_id_store.consume_use(engine, key)
+        await logins.delete("role")
+        await logins.create("role")
+        return is_consumed
+
+    monkeypatch.setattr("strongroom_node.auth.approle.login.consume_use", consume_then_replace_the_role)
+    with pytest.raises(BadRequest, match="invalid role or secret ID"):
+        await logins.authenticate("role")
