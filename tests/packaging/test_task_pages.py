@@ -90,22 +90,15 @@ def enter_share(step: Step) -> Step:
 def test_leaked_secret_is_replaced_and_the_token_revoked(tmp_path):
     leak = Step("""
 printf n3w > new-password
-printf battery-staple > new-login-password
 LEAKED_TOKEN=$ann
 strongroom policy read shop > shop.hcl
 echo 'path "auth/userpass/users/ann/password" { capabilities = ["update"] }' >> shop.hcl
 strongroom policy write shop shop.hcl
-VAULT_TOKEN=$ann strongroom write auth/userpass/users/ann/password password=taken-over
-second=$(strongroom login -token-only -method=userpass username=ann password=taken-over)
+VAULT_TOKEN=$ann strongroom write auth/userpass/users/ann/password password=taken-over || true
 """)
     check_access = Step(
-        """
-strongroom token lookup "$second" || true
-strongroom login -token-only -method=userpass username=ann password=taken-over || true
-ann_again=$(strongroom login -token-only -method=userpass username=ann password=battery-staple)
-VAULT_TOKEN=$ann_again strongroom kv get -field=password secret/shop/db
-""",
-        "... bad token ... invalid username or password ... n3w",
+        "strongroom login -token-only -method=userpass username=ann password=taken-over || true\n",
+        "... invalid username or password ...",
     )
     check = Step(
         "strongroom kv get -field=password secret/shop/db\nstrongroom kv get -version=1 secret/shop/db\n",
@@ -116,12 +109,12 @@ VAULT_TOKEN=$ann_again strongroom kv get -field=password secret/shop/db
 
 
 def test_person_who_left_loses_their_tokens(tmp_path):
-    page = read_page("troubleshooting/person-left")
+    offboard, delete = read_page("troubleshooting/person-left")
     check = Step(
         "strongroom identity offboard -mount=userpass -dry-run ann\n",
         "... Revoke 0 tokens ... Secrets to rotate: ... secret/data/shop/db ...",
     )
-    run_on_dev_server([STORE_SECRET, LOG_IN_ANN, *page, check, REQUIRE_REVOKED_TOKEN], tmp_path)
+    run_on_dev_server([STORE_SECRET, LOG_IN_ANN, offboard, check, REQUIRE_REVOKED_TOKEN, delete], tmp_path)
 
 
 def test_permission_denied_prints_the_missing_rule(tmp_path):

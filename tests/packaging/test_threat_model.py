@@ -27,7 +27,6 @@ NOT_GUARANTEES = (
     "need no `sudo`",
     "only as you would grant",
     "generate one only when",
-    "needs no current password",
     "no limits until",
     "only a root token is exempt",
     "An ACME client needs no",

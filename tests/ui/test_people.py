@@ -52,7 +52,8 @@ def test_first_person_is_offered_the_password_login_and_can_change_only_their_ow
     team.write("auth/userpass/users/anna", password="first")
     ann = replace(team, token=team.write("auth/userpass/login/ann", password="first")["auth"]["client_token"])
     for username, status in (("ann", 204), ("anna", 403)):
-        assert ann.send("POST", f"auth/userpass/users/{username}/password", {"password": "second"})[0] == status
+        passwords = {"password": "second", "current_password": "first"}
+        assert ann.send("POST", f"auth/userpass/users/{username}/password", passwords)[0] == status
     login = open_tab()
     login.load(f"?namespace={team.namespace}")
     expect(login.page.get_by_label("Method")).to_have_value("userpass/")
@@ -97,9 +98,47 @@ def test_user_changes_their_password_on_the_account_page(tab, api):
     tab.expect_text(f"{name} (userpass)")
     for label in ("New password", "Repeat the password"):
         tab.fill(label, "new")
+    tab.fill("Current password", "old")
     tab.click("Change password")
     tab.expect_status("Changed the password")
     assert api.write(f"auth/userpass/login/{name}", password="new")["auth"]["client_token"]
+
+
+def test_person_page_asks_for_the_current_password_only_for_the_callers_own_user(tab, api):
+    name = unique("user")
+    rules = 'path "identity/*" { capabilities = ["read"] }\npath "auth/userpass/*" { capabilities = ["update"] }'
+    api.write(f"sys/policies/acl/{name}", policy=rules)
+    logins = {}
+    for user in (name, f"{name}-other"):
+        api.write(f"auth/userpass/users/{user}", password="old", token_policies=name)
+        logins[user] = api.write(f"auth/userpass/login/{user}", password="old")["auth"]
+    tab.switch_token(logins[name]["client_token"])
+    for user, auth in logins.items():
+        tab.go(f"identity/entity/id/{auth['entity_id']}")
+        tab.click("Set password")
+        dialog = tab.page.get_by_role("dialog")
+        for label in ("New password", "Repeat the password"):
+            dialog.get_by_label(label).fill("new")
+        if user == name:
+            dialog.get_by_label("Current password").fill("old")
+        tab.click("Set password")
+        expect(dialog).to_have_count(0)
+        assert api.write(f"auth/userpass/login/{user}", password="new")["auth"]["client_token"]
+
+
+@pytest.mark.parametrize(
+    ("folder", "fields", "text"),
+    [
+        ("auth/token/roles", {"orphan": True}, "Its tokens stop working"),
+        ("auth/userpass/users", {"password": "a"}, "tokens and leased secrets are revoked"),
+    ],
+)
+def test_dialog_says_what_the_deletion_of_a_role_or_user_ends_and_offers_no_undo(tab, api, folder, fields, text):
+    path = f"{folder}/{unique('ended')}"
+    api.write(path, **fields)
+    tab.go(path)
+    tab.click("Delete")
+    expect(tab.page.get_by_role("dialog")).to_contain_text(text)
 
 
 def test_commands_on_the_approle_page_log_an_application_in_without_the_agent(tab, api, tmp_path):

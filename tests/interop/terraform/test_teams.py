@@ -97,7 +97,8 @@ def test_people_have_exactly_their_declared_operations(company):
             assert company.is_allowed(token, "LIST", f"secret/metadata/{team}") == is_member
         for user in USERS:
             path = f"auth/userpass/users/{user}/password"
-            assert company.is_allowed(token, "POST", path, {"password": "correct-horse"}) == (user == name)
+            passwords = dict.fromkeys(("password", "current_password"), "correct-horse")
+            assert company.is_allowed(token, "POST", path, passwords) == (user == name)
 
 
 @pytest.mark.usefixtures("two_teams")

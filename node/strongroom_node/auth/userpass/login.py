@@ -24,10 +24,10 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
     password = str(request.get("password", ""))
     if not password:
         raise BadRequest("missing password")
-    user = await _authenticate_user(engine, name, password)
+    user = await authenticate_user(engine, name, password)
     if not has_default_cost(user.password_hash):
         await _rehash_password(engine, name, user, password)
-        user = await _authenticate_user(engine, name, password)  # the user may have changed during rehashing
+        user = await authenticate_user(engine, name, password)  # the user may have changed during rehashing
     if not user.token.allows_address(request.remote_address):
         raise PermissionDenied
     return Response(
@@ -41,7 +41,7 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
     )
 
 
-async def _authenticate_user(engine: UserpassEngine, name: str, password: str) -> User:
+async def authenticate_user(engine: UserpassEngine, name: str, password: str) -> User:
     """Return the user if the password is correct. Otherwise raise CredentialsInvalid."""
     user, checked_hash = engine.get_user(name), b""
     while user is None or user.password_hash != checked_hash:

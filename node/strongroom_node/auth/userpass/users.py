@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.auth.userpass.current_password import require_same_password, verify_current_password
 from strongroom_node.auth.userpass.engine import USERS, User, UserpassEngine
 from strongroom_node.auth.userpass.passwords import (
     DUMMY_HASH,
@@ -14,6 +15,7 @@ from strongroom_node.auth.userpass.passwords import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Name, Text
+from strongroom_node.sdk.internal._field_aliases import ConfirmationField
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -24,9 +26,12 @@ _PASSWORD_MISSING_MESSAGE: Final = "must provide either password or password_has
 
 async def write(engine: UserpassEngine, request: Request) -> Response | None:
     """Create a user, or update the provided fields."""
+    sets_password = request.get("password") or request.get("password_hash")
+    verified_hash = await verify_current_password(engine, request) if sets_password else None
     new_hash = await _resolve_password_hash(engine, request)
 
     def update_user(user: User | None, request: Request) -> User:
+        require_same_password(user, verified_hash)
         if user is None and new_hash is None:
             raise BadRequest(_PASSWORD_MISSING_MESSAGE)
         user = user or User(password_hash=b"")
@@ -38,10 +43,16 @@ async def write(engine: UserpassEngine, request: Request) -> Response | None:
 
 async def write_password(engine: UserpassEngine, request: Request) -> Response | None:
     """Set a user's password."""
+    verified_hash = await verify_current_password(engine, request)
     new_hash = await _resolve_password_hash(engine, request)
     if new_hash is None:
         raise BadRequest(_PASSWORD_MISSING_MESSAGE)
-    await USERS.update_from_request(engine, request, lambda user, _: _with_new_hash(_require_user(user), new_hash))
+
+    def update_user(user: User | None, _request: Request) -> User:
+        require_same_password(user, verified_hash)
+        return _with_new_hash(_require_user(user), new_hash)
+
+    await USERS.update_from_request(engine, request, update_user)
     return None
 
 
@@ -97,6 +108,9 @@ _USER_FIELD: Final[dict[str, Field]] = {"username": Name("Name of the user.")}
 _PASSWORD_FIELDS: Final[dict[str, Field]] = {
     "password": Text("Password of the user, at most 72 bytes.", secret=True, common=True),
     "password_hash": Text("A bcrypt hash, instead of the password.", secret=True),
+    "current_password": ConfirmationField(
+        "The user's current password. Required to set one's own password without sudo.", secret=True
+    ),
 }
 
 

@@ -16,6 +16,15 @@ class ConditionalAlias(Text):
     """Receives the request's parameters, which have not been validated."""
 
 
+class ConfirmationField(Text):
+    """A credential that a request must add to prove who its caller is. It sets nothing.
+
+    `allowed_parameters` need not list it, or a policy from before the field existed would deny every such request.
+    """
+
+    __slots__ = ()
+
+
 def find_inherited_patterns(
     name: str,
     data: Mapping[str, Any],
@@ -30,6 +39,8 @@ def find_inherited_patterns(
     overrides its original only when it is set, so clients may send back the empty value that they have read.
     """
     field = fields.get(name)
+    if isinstance(field, ConfirmationField):
+        return None if is_denial else ()
     if field is None or not field.alias_of or not (is_denial or "*" in values_by_name):
         return None
     if isinstance(field, ConditionalAlias) and not field.applies(data):

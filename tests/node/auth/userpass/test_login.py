@@ -193,7 +193,7 @@ async def test_lockout_alias_is_the_lowercase_username(users):
 
 
 async def test_correct_password_is_denied_if_parallel_guesses_lock_the_user_out_during_its_check(monkeypatch):
-    authenticate_user = login._authenticate_user
+    authenticate_user = login.authenticate_user
 
     async def lock_out_and_authenticate(engine, name, password):
         for _ in range(5):
@@ -203,6 +203,6 @@ async def test_correct_password_is_denied_if_parallel_guesses_lock_the_user_out_
     async with running_node() as node:
         await node.request("update", "sys/auth/userpass", type="userpass")
         await node.request("update", "auth/userpass/users/ann", password="p")
-        monkeypatch.setattr(login, "_authenticate_user", lock_out_and_authenticate)
+        monkeypatch.setattr(login, "authenticate_user", lock_out_and_authenticate)
         with pytest.raises(PermissionDenied):
             await node.request("update", "auth/userpass/login/ann", "", password="p")

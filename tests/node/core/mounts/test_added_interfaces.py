@@ -35,6 +35,7 @@ INDEPENDENT_FIELDS = {
     "sets what no other field of the path sets": {
         r"/auth/.+": "token_strictly_bind_ip",
         r"/auth/(jwt|oidc)/.+": "oidc_public_device_client callback_mode oidc_disable_confirmation poll_interval",
+        r"/auth/userpass/users/.+": "current_password",
         r"/aws/static-roles/{}": "keys",
         r"/sys/storage/raft/snapshot(-force)?": "exact",
         r"/database/(config|roles)/{}": "reassign_to end_sessions moved_from skip_static_role_import_rotation hide_root",

@@ -66,8 +66,9 @@ const MissingRule = (what, rule) => [
 
 async function openPassword(alias) {
 	const path = `${findUserPath(alias)}/password`;
-	if ((await loadCapabilities([path]))(path, "update"))
-		return createPasswordForm(findUserPath(alias), "Change password");
+	const can = await loadCapabilities([path]);
+	if (can(path, "update"))
+		return createPasswordForm(findUserPath(alias), "Change password", { needsCurrent: !can(path, "sudo") });
 	return () => MissingRule("change your password", formatPasswordRule(alias.mount_path, alias.mount_accessor));
 }
 

@@ -10,20 +10,22 @@ const PASSWORD = { type: "password", autocomplete: "new-password", required: tru
  * Create the form for the user at `userPath`, and return its view.
  * @param {string} userPath
  * @param {string} action
- * @param {() => unknown} [onsaved]
+ * @param {{needsCurrent: boolean, onsaved?: () => unknown}} options `needsCurrent`: for one's own user, without sudo.
  */
-export function createPasswordForm(userPath, action, onsaved) {
-	const state = { password: "", repeated: "" };
+export function createPasswordForm(userPath, action, { needsCurrent, onsaved }) {
+	const state = { current: "", password: "", repeated: "" };
 	async function submit() {
 		if (state.password !== state.repeated) throw new Error("The two passwords differ.");
-		await write(`${userPath}/password`, { password: state.password });
-		Object.assign(state, { password: "", repeated: "" });
+		await write(`${userPath}/password`, { password: state.password, current_password: state.current || undefined });
+		Object.assign(state, { current: "", password: "", repeated: "" });
 		announce("Changed the password.");
 		onsaved?.();
 	}
 	return () =>
 		JobForm(
 			{ state, action, submit },
+			needsCurrent &&
+				TextField(state, "current", "Current password", { ...PASSWORD, autocomplete: "current-password" }),
 			TextField(state, "password", "New password", { ...PASSWORD, help: "Existing tokens stay valid." }),
 			TextField(state, "repeated", "Repeat the password", PASSWORD),
 		);

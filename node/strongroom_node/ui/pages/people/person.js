@@ -111,7 +111,8 @@ function Logins(entity, can, users, lockouts) {
 	function Action(alias) {
 		const path = findUserPath(alias);
 		if (isDeleted(alias)) return Badge("warning", "The user does not exist");
-		return path && can(`${path}/password`, "update") && Button({ onclick: () => setPassword(alias) }, "Set password");
+		const onclick = () => setPassword(entity, alias, can);
+		return path && can(`${path}/password`, "update") && Button({ onclick }, "Set password");
 	}
 	return Table({
 		label: "Logins",

@@ -89,8 +89,11 @@ export function editPerson(entity, membership) {
 	});
 }
 
-export function setPassword(alias) {
-	openDialog(`Set the password of ${alias.name}`, createPasswordForm(findUserPath(alias), "Set password", reload));
+export function setPassword(entity, alias, can) {
+	const path = findUserPath(alias);
+	const needsCurrent = entity.id === session.token.entity_id && !can(`${path}/password`, "sudo");
+	const form = createPasswordForm(path, "Set password", { needsCurrent, onsaved: reload });
+	openDialog(`Set the password of ${alias.name}`, form);
 }
 
 export async function toggleDisabled(entity) {
@@ -144,7 +147,7 @@ export async function deletePerson(entity) {
 		title: `Delete ${formatName(entity)}?`,
 		text: [
 			`This deletes ${["the entity with its memberships and MFA secrets", ...userPaths].join(", and ")}.`,
-			` All their tokens are rejected.${describeSelf(entity)}`,
+			` Their tokens are rejected, and the leased secrets of their personal logins are revoked.${describeSelf(entity)}`,
 			userPaths.length < entity.aliases.length &&
 				" Their other logins still work, and create a new entity. To block those, disable the person instead.",
 		],

@@ -71,6 +71,7 @@ SAMPLES = (
 TYPES_WITHOUT_SAMPLE = {
     **dict.fromkeys(("CommaSeparatedText", "JSONObjectsText", "SpaceSeparatedText"), "it is converted like Text"),
     "ConditionalAlias": "it is converted like Text",
+    "ConfirmationField": "it is converted like Text",
     **dict.fromkeys(("AddressText", "CommonName"), "it is converted like Text"),
     **dict.fromkeys(("MountType", "PluginName", "PluginVersion"), "it is converted like Text"),
     **dict.fromkeys(("AddressList", "OtherSANList", "ScopeList"), "it is converted like StringList"),
