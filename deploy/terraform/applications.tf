@@ -1,8 +1,20 @@
 # Each application has one role and one policy for each of its environments.
 
+locals {
+  # Updating a role leaves its tokens valid. So a policy's name has a hash of who may log in, and a change of that deletes
+  # the policy of the existing tokens. An AppRole has no such settings.
+  login_suffixes = {
+    for name, role in local.roles : name => ".${substr(sha256(jsonencode(
+      role.app.login == "kubernetes"
+      ? [role.app.service_account, role.app.namespaces[role.environment]]
+      : [role.app.repository, tostring(role.app.repository_id), role.app.branches[role.environment]]
+    )), 0, 16)}" if role.app.login != "approle"
+  }
+}
+
 resource "vault_policy" "application" {
   for_each = local.roles
-  name     = "app.${each.key}"
+  name     = "app.${each.key}${lookup(local.login_suffixes, each.key, "")}"
   policy = join("\n", [
     for path, capabilities in merge(
       {

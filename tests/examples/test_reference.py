@@ -155,27 +155,11 @@ strongroom kv put secret/shop/prod/logging LOG_LEVEL=error
     )
 
 
-def test_revoking_a_teams_role_and_credentials_spares_other_roles(tmp_path, postgres):
-    page = PAGES / "teams.md"
-    log_in = Step("""
-strongroom auth enable approle
-for role in pay.checkout.prod pay.checkout.dev; do
-  strongroom write auth/approle/role/$role bind_secret_id=false token_bound_cidrs=127.0.0.1/32
-  strongroom write auth/approle/role/$role/role-id role_id=$role
-  strongroom write -field=token auth/approle/login role_id=$role > $role.token
-done
-strongroom read database/creds/pay.invoices.prod
-""")
-    check = Step(
-        """
-while strongroom token lookup "$(cat pay.checkout.prod.token)" > /dev/null 2>&1; do sleep 0.2; done
-strongroom token lookup "$(cat pay.checkout.dev.token)" > /dev/null
-strongroom list sys/leases/lookup/database/creds/pay.invoices.prod || true
-""",
-        "No value found ...",
-    )
-    revoke = [find_step(page, "revoke-owner"), find_step(page, "lease revoke -sync")]
-    run_on_dev_server([create_database_role(postgres, "pay.invoices.prod"), log_in, *revoke, check], tmp_path)
+def test_credentials_of_a_teams_role_are_revoked(tmp_path, postgres):
+    issue = Step("strongroom read database/creds/pay.invoices.prod\n")
+    check = Step("strongroom list sys/leases/lookup/database/creds/pay.invoices.prod || true\n", "No value found ...")
+    revoke = find_step(PAGES / "teams.md", "lease revoke -sync")
+    run_on_dev_server([create_database_role(postgres, "pay.invoices.prod"), issue, revoke, check], tmp_path)
 
 
 def test_plugin_is_mounted_upgraded_by_a_pin_and_offered_to_a_namespace(tmp_path):

@@ -4,12 +4,14 @@ import os
 import re
 import shutil
 import subprocess
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import psycopg2
 import pytest
+from support.harness.clients.agents import agent_process, read
 from support.harness.clusters.teams import (
     FIRST_TEAM,
+    JOB_CLAIMS,
     MODULE,
     PAGE,
     PEOPLE_ROLE,
@@ -29,10 +31,23 @@ from support.servers.server import BINARY
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(600)]
 
 TEAMS = FIRST_TEAM + SECOND_TEAM
-HOUR_SECONDS = 3600
 CHECKOUT = "{login: kubernetes, service_account: checkout, namespaces: {dev: pay-dev, prod: pay}}"
 INVOICES = "{login: approle, environments: [dev, prod], engines: [database, pki]}"
 DEPLOY = "{login: github, repository: shop/pay, repository_id: 74, branches: {prod: main}}"
+AGENT_CONFIG = """
+vault { address = "%(address)s" }
+auto_auth {
+  method "jwt" {
+    mount_path = "auth/github-actions"
+    config     = { path = "%(directory)s/jwt", role = "pay.deploy.prod", remove_jwt_after_reading = false }
+  }
+  sink "file" { config = { path = "%(directory)s/token" } }
+}
+template {
+  destination = "%(directory)s/account"
+  contents    = "{{ with secret `database/creds/pay.deploy.prod` }}{{ .Data.username }} {{ .Data.password }}{{ end }}"
+}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -68,6 +83,12 @@ def has_capability(company, token: str, path: str, capability: str = "read") -> 
     return response.status == 200 and capability in response.data[path]
 
 
+def unpack_module(release: str, directory):
+    command = ["git", "archive", "--format=tar", RELEASE_COMMITS[release], "deploy/terraform"]
+    subprocess.run(["tar", "-x", "-C", directory], input=subprocess.check_output(command, cwd=PROJECT), check=True)
+    return directory / "deploy/terraform"
+
+
 def run_on_server(company, step: Step, directory) -> None:
     """Run an example of the manual as the operator, with the module as its working directory."""
     path = os.pathsep.join([str(BINARY.parent), str(find_program("vault", "terraform").parent), os.environ["PATH"]])
@@ -97,19 +118,25 @@ ENDED_BY_THE_APPLY = {
 }
 """The changed file, the holder of a token, and the access that it loses. `test_teams.py` removes a whole team."""
 
-OUTLIVING_THE_APPLY = {
-    "service_account": (edit("account: checkout", "account: basket"), "pay.checkout.prod", 24),
-    "namespaces": (edit("prod: pay}", "prod: live}"), "pay.checkout.prod", 24),
-    "mounts.kubernetes": (set_mount("kubernetes", "other-kubernetes"), "pay.checkout.prod", 24),
-    "repository": (edit("shop/pay", "shop/billing"), "pay.deploy.prod", 1),
-    "repository_id": (edit("74", "75"), "pay.deploy.prod", 1),
-    "branches": (edit("prod: main", "prod: live"), "pay.deploy.prod", 1),
-    "mounts.github": (set_mount("github", "other-github"), "pay.deploy.prod", 1),
-    "login was kubernetes": (edit(CHECKOUT, INVOICES), "pay.checkout.prod", 24),
-    "login was approle": (edit(INVOICES, CHECKOUT), "pay.invoices.prod", 1),
-    "login was github": (edit(DEPLOY, INVOICES), "pay.deploy.prod", 1),
+CHANGED_LOGINS = {
+    "service_account": (edit("account: checkout", "account: basket"), "pay.checkout.prod"),
+    "namespaces": (edit("prod: pay}", "prod: live}"), "pay.checkout.prod"),
+    "mounts.kubernetes": (set_mount("kubernetes", "other-kubernetes"), "pay.checkout.prod"),
+    "repository": (edit("shop/pay", "shop/billing"), "pay.deploy.prod"),
+    "repository_id": (edit("74", "75"), "pay.deploy.prod"),
+    "branches": (edit("prod: main", "prod: live"), "pay.deploy.prod"),
+    "mounts.github": (set_mount("github", "other-github"), "pay.deploy.prod"),
+    "login was kubernetes": (edit(CHECKOUT, INVOICES), "pay.checkout.prod"),
+    "login was approle": (edit(INVOICES, CHECKOUT), "pay.invoices.prod"),
+    "login was github": (edit(DEPLOY, INVOICES), "pay.deploy.prod"),
 }
-"""The changed file, the role of a token, and the hours that the manual gives that token."""
+"""The changed file, and the role whose tokens lose their access."""
+
+RENAMED_POLICIES = {f"pay.{role}" for role in ("checkout.dev", "checkout.prod", "deploy.prod")}
+"""The roles whose policies had no hash in their names in 0.9.0."""
+DELETE_FORMER_POLICIES = r"""
+strongroom policy list | sed -nE 's/^(app(\.[^.]+){3})\.[0-9a-f]{16}$/\1/p' | xargs -r -n 1 strongroom policy delete
+"""
 
 
 @pytest.mark.parametrize("key", ENDED_BY_THE_APPLY)
@@ -120,22 +147,23 @@ def test_change_ends_the_access_of_an_existing_token(company, tokens, key):
     assert not has_capability(company, tokens[holder], *access)
 
 
-@pytest.mark.parametrize("key", OUTLIVING_THE_APPLY)
-def test_token_from_before_a_changed_login_expires_and_is_revoked_as_the_manual_says(company, tokens, key, tmp_path):
-    text, role, hours = OUTLIVING_THE_APPLY[key]
+@pytest.mark.parametrize("key", CHANGED_LOGINS)
+def test_changed_login_ends_the_access_of_the_tokens_of_its_role(company, tokens, key):
+    text, role = CHANGED_LOGINS[key]
     team, app, environment = role.split(".")
     path = f"secret/data/{team}/{environment}/{app}"
-    renewal = ("POST", "auth/token/renew-self", {"increment": "1000h"}, tokens[role])
-    assert company.node.request(*renewal).status == 200
-    company.apply(text)
-    is_renewable = company.node.request(*renewal).status == 200
-    token = company.write("auth/token/lookup", token=tokens[role]).data
-    assert (hours - 0.5) * HOUR_SECONDS < token["ttl"] <= hours * HOUR_SECONDS
-    assert not (is_renewable and token.get("period"))
     assert has_capability(company, tokens[role], path)
-
-    run_on_server(company, find_step(PAGE, "revoke-owner").substitute({"pay.checkout.prod": role}), tmp_path)
+    company.apply(text)
     assert not has_capability(company, tokens[role], path)
+    assert has_capability(company, tokens["pay-eu.invoices.prod"], "secret/data/pay-eu/prod/invoices")
+    company.terraform.assert_plan_is_empty()
+
+
+def test_changed_namespace_replaces_only_the_policy_of_its_environment(company, tokens):
+    assert set(company.apply(CHANGED_LOGINS["namespaces"][0])) == {
+        ("replace", 'vault_policy.application["pay.checkout.prod"]'),
+        ("update", 'vault_kubernetes_auth_backend_role.application["pay.checkout.prod"]'),
+    }
     assert has_capability(company, tokens["pay.checkout.dev"], "secret/data/pay/dev/checkout")
 
 
@@ -153,28 +181,57 @@ def test_secret_id_from_before_a_change_no_longer_logs_in(company, text, mount):
     assert company.node.request("POST", f"auth/{mount}/login", credentials).status == 400
 
 
-def test_revoked_token_of_a_removed_application_gets_nothing_when_its_name_is_reused(company, tokens, tmp_path):
+def test_token_of_a_removed_application_gets_nothing_when_its_name_is_reused(company, tokens):
     company.apply(edit("checkout: {", "basket: {"))
-    run_on_server(company, find_step(PAGE, "revoke-owner"), tmp_path)
     company.apply(edit("account: checkout", "account: successor"))
-    path = "secret/data/pay/{}/checkout"
-    assert has_capability(company, tokens["pay.checkout.dev"], path.format("dev"))
-    assert not has_capability(company, tokens["pay.checkout.prod"], path.format("prod"))
+    assert not has_capability(company, tokens["pay.checkout.prod"], "secret/data/pay/prod/checkout")
+
+
+def enable_database(company, postgres, role: str) -> None:
+    company.write("sys/mounts/database", type="database")
+    company.write(
+        "database/config/shop",
+        plugin_name="postgresql-database-plugin",
+        connection_url=f"postgresql://{{{{username}}}}:{{{{password}}}}@{postgres.address}/{DATABASE}?sslmode=disable",
+        username=ADMIN,
+        password=ADMIN_PASSWORD,
+        allowed_roles="*",
+    )
+    statement = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'"
+    company.write(f"database/roles/{role}", db_name="shop", creation_statements=statement)
+
+
+def test_replacing_a_role_under_a_running_agent_drops_no_database_user(company, tmp_path):
+    role = "pay.deploy.prod"
+    text = edit("repository_id: 74,", "repository_id: 74, engines: [database],")
+    (tmp_path / "jwt").write_text(sign_jwt(**JOB_CLAIMS))
+    (tmp_path / "agent.hcl").write_text(AGENT_CONFIG % {"address": company.node.address, "directory": tmp_path})
+    with running_postgres() as postgres, ExitStack() as stack:
+
+        def connect(account: str):
+            user, password = account.split()
+            return stack.enter_context(closing(psycopg2.connect(postgres.url, user=user, password=password)))
+
+        enable_database(company, postgres, role)
+        stack.callback(company.cluster.root, company.node, "DELETE", "sys/mounts/database")
+        company.apply(text)
+        agent = stack.enter_context(agent_process(tmp_path / "agent.hcl"))
+        agent.wait_for(lambda: read(tmp_path / "account") and read(tmp_path / "token"))
+        token, account = read(tmp_path / "token"), read(tmp_path / "account")
+        session = connect(account)
+
+        company.terraform.run("apply", "-auto-approve", f'-replace=vault_jwt_auth_backend_role.application["{role}"]')
+        assert company.node.request("GET", "auth/token/lookup-self", token=token).status == 403
+        agent.wait_for(lambda: read(tmp_path / "account") != account)
+        assert has_capability(company, read(tmp_path / "token"), f"database/creds/{role}")
+        assert len(company.list_keys(f"sys/leases/lookup/database/creds/{role}")) == 2
+        for each in (session, connect(account), connect(read(tmp_path / "account"))):
+            each.cursor().execute("SELECT 1")
 
 
 def test_database_credential_outlives_its_engine_until_it_is_revoked_as_the_manual_says(company, tokens, tmp_path):
     with running_postgres() as postgres:
-        company.write("sys/mounts/database", type="database")
-        company.write(
-            "database/config/shop",
-            plugin_name="postgresql-database-plugin",
-            connection_url=f"postgresql://{{{{username}}}}:{{{{password}}}}@{postgres.address}/{DATABASE}?sslmode=disable",
-            username=ADMIN,
-            password=ADMIN_PASSWORD,
-            allowed_roles="*",
-        )
-        statement = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'"
-        company.write("database/roles/pay.invoices.prod", db_name="shop", creation_statements=statement)
+        enable_database(company, postgres, "pay.invoices.prod")
         account = company.node.request(
             "GET", "database/creds/pay.invoices.prod", token=tokens["pay.invoices.prod"]
         ).data
@@ -251,9 +308,7 @@ def test_existing_external_group_keeps_its_members_and_policies(company, tmp_pat
 
 
 def test_upgrade_from_the_module_of_0_8_0_only_adds_restrictions(tmp_path, offline_environment):
-    command = ["git", "archive", "--format=tar", RELEASE_COMMITS["0.8.0"], "deploy/terraform"]
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=subprocess.check_output(command, cwd=PROJECT), check=True)
-    with running_company(tmp_path, offline_environment, tmp_path / "deploy/terraform") as company:
+    with running_company(tmp_path, offline_environment, unpack_module("0.8.0", tmp_path)) as company:
         company.apply(TEAMS)
         company.write("identity/group/name/sso./pay", policies=["added"])
         company.write("secret/data/pay/prod/invoices", **SECRET)
@@ -268,12 +323,16 @@ def test_upgrade_from_the_module_of_0_8_0_only_adds_restrictions(tmp_path, offli
         shutil.copytree(MODULE, company.terraform.directory, dirs_exist_ok=True)
         assert set(company.apply(TEAMS)) == {
             ("create", "terraform_data.sso_mount[0]"),  # exists only in the state
+            *(("replace", f'vault_policy.application["{role}"]') for role in RENAMED_POLICIES),
+            ("update", 'vault_kubernetes_auth_backend_role.application["pay.checkout.dev"]'),
+            ("update", 'vault_kubernetes_auth_backend_role.application["pay.checkout.prod"]'),
             ("update", 'vault_jwt_auth_backend_role.application["pay.deploy.prod"]'),
             *(("update", f'vault_policy.grant["{path.partition("team.")[2]}"]') for path in policies),
         }
         company.terraform.assert_plan_is_empty()
 
         before[role]["bound_claims"]["event_name"].remove("release")
+        before[role]["token_policies"] = [name for name in company.list_keys("sys/policies/acl") if ".deploy." in name]
         assert [path for path in (*groups, role) if company.read(path) != before[path]] == []
         for path in policies:
             restriction = r'path "secret/destroy/.*" {\n  capabilities = \[\]\n}\n\n'
@@ -286,3 +345,24 @@ def test_upgrade_from_the_module_of_0_8_0_only_adds_restrictions(tmp_path, offli
         company.enable_jwt("okta")
         company.apply(set_mount("sso", "okta"))
         assert not has_capability(company, tokens["/pay"], "secret/data/pay/prod/a")
+
+
+def test_upgrade_step_from_the_module_of_0_9_0_cuts_off_no_application(tmp_path, offline_environment):
+    def list_readers(tokens):
+        paths = {role: "secret/data/{0}/{2}/{1}".format(*role.split(".")) for role in tokens}
+        return {role for role, token in tokens.items() if has_capability(company, token, paths[role])}
+
+    with running_company(tmp_path, offline_environment, unpack_module("0.9.0", tmp_path)) as company:
+        company.apply(TEAMS)
+        former = company.log_in_applications()
+        shutil.copytree(MODULE, company.terraform.directory, dirs_exist_ok=True)
+        company.terraform.run("state", "rm", "vault_policy.application")
+        assert {action for action, _ in company.apply(TEAMS)} == {"create", "update"}
+        current = company.log_in_applications()
+        for token in former.values():
+            assert company.node.request("POST", "auth/token/renew-self", token=token).status == 200
+        assert list_readers(former) == list_readers(current) == set(former)
+
+        run_on_server(company, Step(DELETE_FORMER_POLICIES), tmp_path)
+        assert (list_readers(former), list_readers(current)) == (set(former) - RENAMED_POLICIES, set(former))
+        company.terraform.assert_plan_is_empty()

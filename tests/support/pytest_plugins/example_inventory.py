@@ -127,7 +127,7 @@ _KEYS_BY_FILE = {
         "test_program_gets_static_secrets_and_a_database_user_that_is_then_dropped": ["operations/run"],
         "test_python_client_reads_a_secret_with_an_inline_login": ["reference/inline-auth"],
         "test_quotas_reject_a_burst_of_logins_and_of_reads": ["reference/limits"],
-        "test_revoking_a_teams_role_and_credentials_spares_other_roles": ["reference/teams"],
+        "test_credentials_of_a_teams_role_are_revoked": ["reference/teams"],
         "test_scim_token_creates_a_user_and_its_role_issues_no_second_token": ["reference/scim"],
         "test_tools_find_secrets_files_accesses_and_lease_owners": [
             "operations/access-tools: audit find",

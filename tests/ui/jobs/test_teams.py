@@ -19,6 +19,7 @@ teams:
       ann: {dev: delete, staging: write, prod: read}
     apps:
       cart: {login: approle, environments: [dev, prod]}
+      deploy: {login: github, repository: shop/cart, repository_id: 74, branches: {prod: main}}
   shop-eu:
     users:
       bob: {dev: read}
@@ -37,6 +38,7 @@ def tenant(api, tmp_path):
     tenant.write("sys/mounts/secret", type="kv-v2")
     for kind in ("userpass", "oidc"):
         tenant.write(f"sys/auth/{kind}", type=kind)
+    tenant.write("sys/auth/github-actions", type="jwt")
     accessor = tenant.read("sys/auth")["userpass/"]["accessor"]
     for name in ("ann", "bob"):
         entity_id = tenant.write("identity/entity", name=name)["data"]["id"]
@@ -68,7 +70,8 @@ def test_team_shows_its_members_and_every_way_to_change_it_warns(open_tab, tenan
     expect_rows(
         "Members", ["annRead, write and deleteRead and writeRead", "sso./shop-leads groupNoneNoneRead and write"]
     )
-    expect_rows("Applications", ["cartapp.shop.cart.devapp.shop.cart.prod"])
+    (hashed_policy,) = tenant.read("auth/github-actions/role/shop.deploy.prod")["token_policies"]
+    expect_rows("Applications", ["cartapp.shop.cart.devapp.shop.cart.prod", f"deploy{hashed_policy}"])
     tab.check_accessibility()
 
     tab.click("team.shop.dev.delete")
@@ -82,7 +85,7 @@ def test_team_shows_its_members_and_every_way_to_change_it_warns(open_tab, tenan
     tab.expect_title("Edit team.shop.dev.delete")
     expect_warning(tab, "This group belongs")
 
-    for name in ("team.shop.prod.read", "app.shop.cart.prod"):
+    for name in ("team.shop.prod.read", "app.shop.cart.prod", hashed_policy):
         tab.go(f"sys/policies/acl/{name}?namespace={tenant.namespace}")
         expect_warning(tab, "This policy belongs to the team shop.")
         tab.click("Delete")

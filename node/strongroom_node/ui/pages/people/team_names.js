@@ -13,7 +13,9 @@ export const LEVELS = { read: "Read", write: "Read and write", delete: "Read, wr
 
 const NAME = "[a-z0-9]+(?:[_-][a-z0-9]+)*";
 const GRANT = new RegExp(`^team\\.(?<team>${NAME})\\.(?<environment>${NAME})\\.(?<level>read|write|delete)$`);
-const APPLICATION = new RegExp(`^app\\.(?<team>${NAME})\\.(?<application>${NAME})\\.(?<environment>${NAME})$`);
+const APPLICATION = new RegExp(
+	`^app\\.(?<team>${NAME})\\.(?<application>${NAME})\\.(?<environment>${NAME})(?:\\.[0-9a-f]{16})?$`,
+);
 
 /** Return the `team`, `environment` and `level` of a team's group, or undefined for any other group. */
 export const parseTeamGroup = ({ name = "", type = "", alias = null }) =>
