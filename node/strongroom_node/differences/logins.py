@@ -4,6 +4,22 @@ from typing import Final
 
 from strongroom_node.differences.row import MOUNT_OMITTED, NO_EFFECT, NOT_COMPARED, SAME, Action, Difference, Effect
 
+DELETED_USER_OR_ROLE: Final = Difference(
+    request="Use a service token whose [user or role is deleted](reference/auth/README.md#delete-a-user-or-role)",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+NAMESAKE: Final = Difference(
+    request="Log in as a `userpass` user that was deleted and created again",
+    strongroom="A new entity",
+    vault="The former entity, with its groups",
+    openbao="The former entity, with its groups",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 SECRET_ID_METADATA: Final = Difference(
     request="Use an identity template that reads an AppRole alias's metadata, after a login whose secret ID has "
     "that metadata",
@@ -45,6 +61,14 @@ LONG_PASSWORD: Final = Difference(
 )
 PASSWORD_LINE_BREAK: Final = Difference(
     request="Set a `userpass` password that ends in a line break",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+OWN_PASSWORD: Final = Difference(
+    request="Set one's own `userpass` password without `current_password` or `sudo`",
     strongroom="Rejected",
     vault="Accepted",
     openbao="Accepted",

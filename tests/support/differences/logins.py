@@ -12,6 +12,56 @@ from support.takeover.logins import log_in
 from strongroom_node.differences import logins
 
 
+def log_in_new_user(server, mount, name, **fields):
+    server.post(f"auth/{mount}/users/{name}", password="old", **fields)
+    return log_in(server, f"auth/{mount}/login/{name}", password="old")
+
+
+@probe(logins.DELETED_USER_OR_ROLE, cases=("userpass", "approle"))
+def prepare_deleted_user_or_role(source, method):
+    mount = f"deleted-{method}"
+    source.post(f"sys/auth/{mount}", type=method)
+
+    def observe(server):
+        name = uuid.uuid4().hex
+        path = f"auth/{mount}/{'users' if method == 'userpass' else 'role'}/{name}"
+        if method == "userpass":
+            auth = log_in_new_user(server, mount, name)
+        else:
+            server.post(path, role_id=name, bind_secret_id=False, token_bound_cidrs="127.0.0.1")
+            auth = log_in(server, f"auth/{mount}/login", role_id=name)
+        assert server.status("DELETE", path) == 200
+        return describe_status(server.with_token(auth["client_token"]).status("GET", "auth/token/lookup-self"))
+
+    return observe
+
+
+@probe(logins.NAMESAKE)
+def prepare_namesake(source):
+    source.post("sys/auth/namesake", type="userpass")
+
+    def observe(server):
+        first = log_in_new_user(server, "namesake", "ann")
+        assert server.status("DELETE", "auth/namesake/users/ann") == 200
+        is_same = log_in_new_user(server, "namesake", "ann")["entity_id"] == first["entity_id"]
+        return "The former entity" if is_same else "A new entity"
+
+    return observe
+
+
+@probe(logins.OWN_PASSWORD)
+def prepare_own_password(source):
+    path = "auth/own-password/users/ann/password"
+    source.post("sys/auth/own-password", type="userpass")
+    source.post("sys/policies/acl/own-password", policy=f'path "{path}" {{ capabilities = ["update"] }}')
+
+    def observe(server):
+        token = log_in_new_user(server, "own-password", "ann", token_policies="own-password")["client_token"]
+        return observe_post(path, password="new")(server.with_token(token))
+
+    return observe
+
+
 @probe(logins.SECRET_ID_METADATA, "sys/policies/acl/by-secret-id")
 def prepare_secret_id_metadata(source):
     source.post("sys/auth/tagged", type="approle")
