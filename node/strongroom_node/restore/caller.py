@@ -53,7 +53,8 @@ def _can_import(restored: Components, entry: TokenEntry) -> bool:
 
 def _import_token(restored: Components, entry: TokenEntry) -> None:
     with restored.tokens.view.transaction() as tx:
-        restored.tokens.import_in_transaction(tx, entry)
+        internal = restored.tokens.tombstones.add_exemptions(tx, entry)  # it is younger than any of the snapshot's
+        restored.tokens.import_in_transaction(tx, replace(entry, internal=internal))
 
 
 async def _may_restore(restored: Components, request: Request) -> bool:

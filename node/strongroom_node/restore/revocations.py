@@ -18,7 +18,7 @@ from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sites.loss_report import LossReport, LostRevocations
 from strongroom_node.sites.loss_scan import collect_revocations
-from strongroom_node.tokens.record import decode_entry, is_alive
+from strongroom_node.tokens.record import KEEP_LEASES, decode_entry, is_alive
 from strongroom_storage.entry import NAMESPACE_PREFIX
 
 _CRL_PREFIX: Final = "list/"
@@ -78,7 +78,8 @@ async def _list_ended_tokens(namespace: NamespaceComparison, *, is_served: bool)
     keys = []
     async for key in _iter_candidates(entries, is_served=is_served):
         entry = decode_entry(entries.restored.get(key) or b"")  # `update_tokens_and_leases` has copied `revoked`
-        if entry.revoked or not (is_served and entries.current.get_modify_index(key)):
+        is_revoked = entry.revoked not in {"", KEEP_LEASES}  # a tombstone's task removes those that keep their leases
+        if is_revoked or not (is_served and entries.current.get_modify_index(key)):
             keys.append(key)
             entries.counts["revoked tokens"] += bool(entry.accessor) and is_alive(entry, now)
     return keys

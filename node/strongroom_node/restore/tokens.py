@@ -11,6 +11,7 @@ from strongroom_node.lease_index.lease import decode_lease
 from strongroom_node.restore.comparison import NamespaceComparison
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens import tombstones
 from strongroom_node.tokens.record import build_expiration_index_id, decode_entry, encode_entry
 
 
@@ -28,6 +29,18 @@ async def update_tokens_and_leases(namespace: NamespaceComparison) -> None:
     async for record_key in iter_time_sliced(map(build_record_key, components.approvals.store.list_keys())):
         if records.restored.get_modify_index(record_key) and records.current.get_modify_index(record_key):
             records.copy(record_key)
+    await _keep_tombstones(namespace)
+
+
+async def _keep_tombstones(namespace: NamespaceComparison) -> None:
+    """Copy the tombstones of deleted users and roles, whose tokens are still stored in both states."""
+    await namespace.records.copy_all(tombstones.PREFIX, with_deletions=False)
+    components = namespace.restored
+    summary = tombstones.read_summary(namespace.records.current)
+    for selector in summary.selectors:
+        with components.tokens.view.transaction() as tx:
+            components.tokens.tombstones.add_selector(tx, selector, summary.latest_id)
+            components.deletions.schedule_removal(tx, selector.mount_path)
 
 
 def replace_token(components: Components, before: TokenEntry, after: TokenEntry) -> None:

@@ -101,15 +101,18 @@ class TombstoneStore:
 
     def get_summary(self, tx: Transaction | None = None) -> TombstoneSummary:
         """Return the namespace's summary from the applied state, or as `tx` sees it."""
-        return _get_summary(self.view if tx is None else tx.for_view(self.view))
+        return read_summary(self.view if tx is None else tx.for_view(self.view))
 
     def put(self, tx: Transaction, selector: TokenSelector, name: str, now: float, *, keeps_leases: bool) -> None:
         """Invalidate the existing tokens that have a name. The caller must schedule their removal."""
         tombstone = Tombstone(random_base62(_ID_CHARACTERS), now, keeps_leases)
+        tx.for_view(self.view).put(_build_key(selector, name), _encode(tombstone))
+        self.add_selector(tx, selector, tombstone.id)
+
+    def add_selector(self, tx: Transaction, selector: TokenSelector, latest_id: str) -> None:
+        """Make token lookups check the stored tombstones of a selector."""
         selectors = tuple(dict.fromkeys((*self.get_summary(tx).selectors, selector)))
-        scope_tx = tx.for_view(self.view)
-        scope_tx.put(_build_key(selector, name), _encode(tombstone))
-        scope_tx.put(_SUMMARY_KEY, _encode(TombstoneSummary(tombstone.id, selectors)))
+        tx.for_view(self.view).put(_SUMMARY_KEY, _encode(TombstoneSummary(latest_id, selectors)))
 
     def delete_selectors(self, tx: Transaction, mount_path: str) -> bool:
         """Delete a mount's selectors and return True, unless it still has a tombstone."""
@@ -145,12 +148,13 @@ class DeletionGuard:
                 raise BadRequest("the user or role was deleted or changed during the request: try again")
 
 
-def _get_summary(reader: StorageView | Transaction) -> TombstoneSummary:
+def read_summary(reader: StorageView | Transaction) -> TombstoneSummary:
+    """Return the summary of the namespace whose whole scope `reader` reads."""
     return reader.get_cached(_SUMMARY_KEY, _decode_summary) or _NO_TOMBSTONES
 
 
 def _iter_covering(reader: StorageView | Transaction, entry: TokenEntry) -> Iterator[Tombstone]:
-    for selector in _get_summary(reader).selectors:
+    for selector in read_summary(reader).selectors:
         if entry.path.startswith(selector.mount_path) and (name := _read_name(entry, selector.field)):
             tombstone = reader.get_cached(_build_key(selector, name), _decode_tombstone)
             if tombstone is not None:

@@ -82,11 +82,13 @@ class DeletionService:
             self._put_tombstone(tx, TokenSelector(mount.path, ENTITY_FIELD), entity_id, keeps_leases=False)
 
     def _put_tombstone(self, tx: Transaction, selector: TokenSelector, name: str, *, keeps_leases: bool) -> None:
-        now = self._tokens.now()
-        self._tombstones.put(tx, selector, name, now, keeps_leases=keeps_leases)
-        # The task belongs to `sys/`, so that it also runs after the auth method is disabled.
-        key = build_task_key(self._mounts.all()["sys/"].accessor, TASK_KIND, selector.mount_path.removesuffix("/"))
-        self._tasks.put(tx, key, Task(at=now, system=TASK_KIND))
+        self._tombstones.put(tx, selector, name, self._tokens.now(), keeps_leases=keeps_leases)
+        self.schedule_removal(tx, selector.mount_path)
+
+    def schedule_removal(self, tx: Transaction, mount_path: str) -> None:
+        """Schedule the task for a mount's tombstones. It belongs to `sys/`, so that it outlasts the mount."""
+        key = build_task_key(self._mounts.all()["sys/"].accessor, TASK_KIND, mount_path.removesuffix("/"))
+        self._tasks.put(tx, key, Task(at=self._tokens.now(), system=TASK_KIND))
 
     def _remove_alias(self, tx: Transaction, mount: Mount, entity: Entity) -> None:
         client = scim.get_owner(tx, "user", entity.id)
