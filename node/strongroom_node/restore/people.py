@@ -104,14 +104,19 @@ async def _copy_offboardings(identity: Comparison) -> None:
 
 
 async def _remove_provisioned_members(identity: Comparison) -> None:
-    """Repeat a SCIM client's removals from its groups. Only it can make them, and it never sends them again."""
+    """Repeat the removals that an identity provider has reported, through SCIM or at a login.
+
+    A SCIM client never sends a removal again, and a member's other tokens would have the group until the next login.
+    """
     async for key in identity.narrow(keys.GROUP_MEMBER).iter_deleted():
         group_id, _, entity_id = key.partition("/")
         client = scim.get_owner(identity.restored, "group", group_id)
-        if client is not None and scim.get_client(identity.current, client.name) is not None:
+        is_provisioned = client is not None and scim.get_client(identity.current, client.name) is not None
+        group = groups.get(identity.current, group_id)
+        if is_provisioned or (group and group.alias and entities.get(identity.current, entity_id)):
             with identity.restored.transaction() as tx:
                 groups.remove_member(tx, group_id, entity_id)
-            identity.counts["removed members of SCIM groups"] += 1
+            identity.counts["removed members of SCIM or external groups"] += 1
 
 
 async def _copy_second_factors(namespace: NamespaceComparison, identity: Comparison) -> None:

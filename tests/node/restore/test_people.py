@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_node.identity import entities, groups, scim
+from strongroom_node.identity import entities, groups, memberships, scim
 from strongroom_node.sdk.crypto.totp import TOTP
 
 pytestmark = pytest.mark.integration
@@ -240,6 +240,36 @@ async def test_scim_deprovisioning_stays_and_the_provider_can_undo_it(root_node)
     assert entities.get(view, gone).disabled
     assert scim.is_deactivated_by(view, client, gone)
     assert [scim.get_owner(view, "user", each) for each in (gone, moved)] == [None, client]
+
+
+@pytest.mark.parametrize("cause", ["login", "deleted group", "login without the group's alias", "merge"])
+async def test_member_of_an_external_group_stays_removed_only_if_the_provider_reported_it(root_node, cause):
+    node = root_node
+    view = node.core.components.identity.view
+    await add_user(node)
+    login = await log_in(node)
+    accessor = (await node.read("sys/auth"))["userpass/"]["accessor"]
+    group_id = (await node.write("identity/group", name="admins", type="external")).data["id"]
+    alias = await node.write("identity/group-alias", name="admins", mount_accessor=accessor, canonical_id=group_id)
+
+    async def report_groups(*names: str) -> None:  # as a login does
+        with view.transaction() as tx:
+            memberships.set_external_groups(tx, accessor, login.entity_id, names)
+        await tx.commit()
+
+    await report_groups("admins")
+    archive = await node.save()
+    if cause == "deleted group":
+        await node.delete("identity/group/name/admins")
+    elif cause == "merge":
+        target_id = (await node.write("identity/entity", name="target")).data["id"]
+        await node.write("identity/entity/merge", to_entity_id=target_id, from_entity_ids=[login.entity_id])
+    else:
+        if cause != "login":
+            await node.delete(f"identity/group-alias/id/{alias.data['id']}")
+        await report_groups()
+    await node.restore(archive)
+    assert groups.list_direct_groups(view, login.entity_id) == ([] if cause == "login" else [group_id])
 
 
 async def test_user_who_is_locked_out_after_failed_logins_stays_so(node):
