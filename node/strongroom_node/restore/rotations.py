@@ -82,7 +82,8 @@ def _has_later_credentials(restored_record: bytes | None, current_record: bytes 
         return False
     fields = _CREDENTIAL_FIELDS | {"check_out"}  # only a check-in rotates the password that a borrower knows
     is_changed = list(_iter_values(restored, fields)) != list(_iter_values(current, fields))
-    return is_changed and _find_rotation_time(current) >= _find_rotation_time(restored)
+    is_reset = bool(current.get("fallback_password"))  # an operator's bindpass has replaced a rotated one
+    return is_changed and (is_reset or _find_rotation_time(current) >= _find_rotation_time(restored))
 
 
 def _find_rotation_time(record: dict[str, Any]) -> float:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from support.harness.clusters.restores import decode_data
 
 from strongroom_node.engines.database import records as database
+from strongroom_node.engines.ldap import records as ldap
 from strongroom_node.engines.pki.acme import records as acme
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.expiration.tasks import TaskStore
@@ -314,3 +315,52 @@ async def test_changed_root_credential_stays_changed(root_node, mount, path, sec
     view = get_view(node, f"{mount}/")
     assert b"new-secret" in view.get(path)
     assert view.get("root-key-deletion/old-1")
+
+
+@pytest.mark.parametrize(("password", "expected"), [("reset", "reset"), ("initial", "rotated")])
+async def test_root_password_that_replaced_a_rotated_one_stays_unless_it_is_the_initial_one(
+    root_node, password, expected
+):
+    node = root_node
+    fields = {
+        "plugin_name": "postgresql-database-plugin",
+        "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/db",
+        "username": "root",
+        "verify_connection": False,
+    }
+
+    def rotate(tx) -> None:
+        config = database.CONFIGS.get(tx, "db")
+        root = Passwords.for_account(Account(username="root", password="rotated"), changed_at=node.clock())
+        database.CONFIGS.put(tx, "db", config, config.with_rotation_step(root))
+
+    await node.write("sys/mounts/db", type="database")
+    await node.write("db/config/db", **fields, password="initial")
+    await change_records(node, "db/", rotate)
+    archive = await node.save()
+    if password == "initial":
+        await node.delete("db/config/db")
+    await node.write("db/config/db", **fields, password=password)
+    await node.restore(archive)
+    assert database.CONFIGS.get(get_view(node, "db/"), "db").root.current_account.password == expected
+
+
+async def test_bindpass_that_replaced_a_rotated_one_stays(root_node, monkeypatch):
+    async def is_bind_accepted(_config, _name, *passwords) -> bool:
+        return "reset" in passwords
+
+    def rotate(tx) -> None:
+        config = ldap.CONFIG.get(tx)
+        account = replace(config.passwords.current_account, password="rotated")
+        passwords = Passwords.for_account(account, changed_at=node.clock())
+        ldap.CONFIG.put(tx, "", config, replace(config, passwords=passwords))
+
+    node = root_node
+    monkeypatch.setattr("strongroom_node.engines.ldap.config.is_bind_accepted", is_bind_accepted)
+    await node.write("sys/mounts/ldap", type="ldap")
+    await node.write("ldap/config", url="ldap://127.0.0.1:1", binddn="cn=a", bindpass="initial")
+    await change_records(node, "ldap/", rotate)
+    archive = await node.save()
+    await node.write("ldap/config", bindpass="reset")
+    await node.restore(archive)
+    assert ldap.CONFIG.get(get_view(node, "ldap/")).passwords.current_account.password == "reset"
