@@ -25,7 +25,7 @@ _UNCHANGED: Final = {
 }
 """The directories that stay exactly as they are: they record denials and completed logins."""
 
-_MODULES: Final = frozenset({"auth/approle", "auth/userpass", "database", "pki", "totp", "transit"})
+_MODULES: Final = frozenset({"auth/approle", "auth/userpass", "database", "pki", "pki-external-ca", "totp", "transit"})
 """The types whose records must be decoded. Each has a module here with a function `keep_decisions`."""
 
 
@@ -45,4 +45,4 @@ async def keep_mount_decisions(comparison: MountComparison) -> None:
         await records.copy_all(directory, with_deletions=comparison.has_current_data)
     await keep_rotated_credentials(comparison, mount_type)
     if mount_type in _MODULES:
-        await import_module(f"{__package__}.{mount.type}").keep_decisions(comparison)
+        await import_module(f"{__package__}.{mount.type.replace('-', '_')}").keep_decisions(comparison)
