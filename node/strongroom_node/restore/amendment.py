@@ -75,16 +75,17 @@ class Amendment:
             records.copy(path)
         report = await replay_lost_revocations(restored, await find_revocations(restored, current, records))
         self.warnings += await keep_caller(restored.root.components, current.root.components, self._request)
-        self.warnings += _describe_results(records.counts, report)
+        self.warnings += _describe_results(records.counts, report, is_on_hold=current.node.takeover_hold.is_on_hold())
 
 
-def _describe_results(counts: Counter[str], report: LossReport) -> list[str]:
+def _describe_results(counts: Counter[str], report: LossReport, *, is_on_hold: bool) -> list[str]:
     sentences = []
     if kept := ", ".join(f"{kind} ({count})" for kind, count in sorted(counts.items()) if count):
         sentences.append(f"These stay as they were before the restore: {kept}. To undo them too, use {EXACT_FLAG}.")
     if report.unrevoked:
+        condition = ", but only if the old cluster is stopped for good" if is_on_hold else ""
         sentences.append(
             f"{len(report.unrevoked)} lease(s) of mounts that the snapshot lacks could not be revoked. Delete their"
-            " accounts yourself; the active node has logged them."
+            f" accounts yourself{condition}; the active node has logged them."
         )
     return sentences

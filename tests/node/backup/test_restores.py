@@ -35,7 +35,7 @@ async def test_restore_warns_that_a_restored_hold_pauses_the_backups(tmp_path):
     async with running_backed_up_node(tmp_path) as node:
         await node.core.components.takeover_hold.start({}, node.clock())
         response = await node.request("update", SNAPSHOT, upload=Body(await node.save()))
-        assert "uploads no backup" in str(response.headers)
+        assert "backups are paused" in str(response.headers)
 
 
 @pytest.mark.parametrize("prefix", [b"namespaces/id/", b"core/raft/snapshot-"])

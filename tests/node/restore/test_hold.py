@@ -123,6 +123,17 @@ async def test_copy_keeps_its_decisions_and_its_hold_with_a_snapshot_of_its_own_
     assert (await copy.read("sys/takeover"))["origin"] == "recovery"
 
 
+async def test_copy_neither_revokes_nor_advises_deleting_the_accounts_that_an_older_snapshot_lacks(
+    production, copy, accounts
+):
+    older = await production.save()
+    await production.write("sys/mounts/later", type="accounts")
+    lease_id = (await production.request("read", "later/creds")).secret.lease_id
+    await restore_into(copy, production)
+    assert "yourself, but only if the old cluster is stopped" in await copy.restore(older)
+    assert accounts.existing == {lease_id}
+
+
 async def test_source_takes_a_snapshot_of_its_activated_copy_on_hold(production, copy):
     await restore_into(copy, production)
     await copy.write("sys/takeover/activate")
@@ -141,5 +152,6 @@ async def test_snapshot_brings_back_a_hold_and_never_ends_one(production, exact)
     held = await production.save()
     await production.write("sys/takeover/activate")
     activated = await production.save()
-    assert "was saved on hold" in await production.restore(held, exact=exact)
-    assert "still on hold" in await production.restore(activated, exact=exact)
+    for archive, cause in ((held, "was saved on hold"), (activated, "still on hold")):
+        warning = await production.restore(archive, exact=exact)
+        assert [text for text in (cause, COMMAND, "backups are paused") if text not in warning] == []

@@ -16,11 +16,15 @@ if TYPE_CHECKING:
 _NAMES_MAX: Final = 3
 """Maximum number of names in a warning. All warnings must fit in one response header."""
 
+_HOLD_EXPLANATION: Final = (
+    "revokes and rotates none of the old cluster's external credentials, and its backups are paused. Only if that"
+    " cluster is stopped for good, end the hold with `strongroom operator activate` or"
+    " `vault write -f sys/takeover/activate`."
+)
+
 FOREIGN_SNAPSHOT_WARNING: Final = (
-    "The snapshot is another cluster's, so this cluster is on hold: it revokes and rotates none of that cluster's"
-    " external credentials, and its backups are paused. Only if that cluster is stopped for good, end the hold with"
-    " `strongroom operator activate` or `vault write -f sys/takeover/activate`. Whatever was revoked there since the"
-    " snapshot is valid here."
+    f"The snapshot is another cluster's, so this cluster is on hold: it {_HOLD_EXPLANATION} Whatever was revoked there"
+    " since the snapshot is valid here."
 )
 
 
@@ -62,9 +66,7 @@ def describe_changes(before: ClusterModes | None, after: ClusterModes) -> Iterat
             if before.is_on_hold
             else "The snapshot was saved on hold, so the cluster"
         )
-        yield f"{subject} revokes and rotates no earlier external credential until you run `operator activate`."
-        if any(schedule.has_series for schedule in after.schedules.values()):
-            yield "Until then, it uploads no backup."
+        yield f"{subject} {_HOLD_EXPLANATION}"
     if before.is_sync_disabled != after.is_sync_disabled:
         yield f"Secret sync is now {'disabled' if after.is_sync_disabled else 'enabled'} (sys/sync/config)."
     yield from _describe_names(
