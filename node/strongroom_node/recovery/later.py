@@ -68,10 +68,13 @@ def _extract_key_changes(command: bytes) -> dict[bytes, bytes | None]:
     return {key: payload for key, payload in zip(items[::2], items[1::2], strict=True) if key and is_bootstrap_key(key)}
 
 
-async def repeat_revocations(recovered: TargetStore, later: TargetStore, changed: ChangedKeys) -> dict[str, Any]:
+async def repeat_revocations(
+    recovered: TargetStore, later: TargetStore, changed: ChangedKeys, *, only_revocations: bool
+) -> dict[str, Any]:
     """Repeat the revocations and other decisions that lead to `later`. Return the report's sections of paths."""
     losses = await describe_lost_changes(later.namespaces, changed)
-    await keep_decisions(recovered.namespaces, later.namespaces)
+    if not only_revocations:
+        await keep_decisions(recovered.namespaces, later.namespaces)
     outdated = find_outdated_objects(recovered.namespaces, later.namespaces, changed.keys)
     token_count = _count_stored_tokens(recovered, losses)
     lease_count = _count_new_leases(recovered, losses)

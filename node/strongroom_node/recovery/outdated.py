@@ -44,6 +44,12 @@ def find_outdated_objects(recovered: NamespaceTree, later: NamespaceTree, keys: 
                 outdated.rotated_credentials.append({"path": path})
         elif old is None or (mount.type == "transit" and decode_key(old).id != decode_key(new).id):
             outdated.missing_keys.append({"path": path, "versions": "all"})
+        elif mount.type == "transit":
+            first = decode_key(old).latest_version + 1
+            if first <= (last := decode_key(new).latest_version):
+                outdated.missing_keys.append(
+                    {"path": path, "versions": f"{first}-{last}" if first < last else str(last)}
+                )
     return outdated
 
 

@@ -167,7 +167,10 @@ class _Recovery:
                 report["warnings"].append(run(repeat_rekey(state)))
             if later_log is not None:
                 with self._open_store(_LATER_STORE_NAME, rebuilt, later_log) as later_state:
-                    report |= run(repeat_revocations(state, later_state, later_log.changed))
+                    only_revocations = self._options.repeats_only_revocations
+                    report |= run(
+                        repeat_revocations(state, later_state, later_log.changed, only_revocations=only_revocations)
+                    )
             hold = TakeoverHold(state.barrier)
             run(hold.start(report, self._options.now(), is_recovery=True, source_index=(later_log or rebuilt).index))
             state.finish()

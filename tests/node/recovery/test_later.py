@@ -97,6 +97,26 @@ async def test_user_and_secret_id_that_were_deleted_later_never_work_on_hold(rig
         assert await new.request("update", "auth/approle/login", role_id="app", secret_id=kept)
 
 
+async def test_only_revocations_undoes_a_deletion_and_a_rotation_but_revives_no_token(rig):
+    async with rig.run_source() as old:
+        write = partial(old.request, "update")
+        await write("sys/auth/userpass", type="userpass")
+        await write("auth/userpass/users/ann", password=SECRET)
+        await write("sys/mounts/transit", type="transit")
+        await write("transit/keys/k")
+        token = await create_token(old, "")
+        index = await old.put("a")
+        await old.request("delete", "auth/userpass/users/ann")
+        await write("transit/keys/k/rotate")
+        await write("auth/token/revoke-self", token=token)
+        await old.archive()
+    report = await rig.recover(f"-to-index={index}", "-only-revocations")
+    assert report["missing_keys"] == [{"path": "transit/keys/k", "versions": "2"}]
+    async with rig.run_recovered(old) as new:
+        assert await new.request("update", "auth/userpass/login/ann", password=SECRET)
+        assert await new.expect_error("read", "auth/token/lookup-self", token=token)
+
+
 async def test_later_rotations_are_kept_and_the_report_names_missing_keys_unless_a_policy_denies_them(rig):
     async with rig.run_source() as old:
         write = partial(old.request, "update")

@@ -44,7 +44,7 @@ def _list_backups(context: Context) -> int:
     flags = context.flags
     if not flags.get_string("from"):
         raise UsageFailed("Specify -from")
-    for name in ("recovery-keys", "to-index", "to-time", "yes"):
+    for name in ("only-revocations", "recovery-keys", "to-index", "to-time", "yes"):
         if flags.is_provided(name):
             raise UsageFailed(f"-{name} does not apply to -list")
     listing = import_server_module("strongroom_node.recovery.listing")
@@ -94,6 +94,7 @@ def _recover(context: Context, offline_run: OfflineRun) -> Any:
         environ=context.environment,
         read_share=offline_run.read_share,
         use_recovery_keys=flags.get_bool("recovery-keys"),
+        repeats_only_revocations=flags.get_bool("only-revocations"),
         on_progress=offline_run.show_phase,
     )
     try:
@@ -126,7 +127,7 @@ Recover the latest state:
 
     $ vault operator recover -config=server.hcl -from=s3://bucket/prefix -yes
 
-Recover an earlier state. Later revocations are repeated, and the other later changes are listed:
+Recover an earlier state. Later revocations and decisions for safety stay, and all later changes are listed:
 
     $ vault operator recover -config=server.hcl -from=/backup -to-time=2030-01-02T09:14:00Z -yes
 
@@ -149,6 +150,12 @@ Exit codes: 0 written or listed, 2 plan printed, 1 error. After 1 or 2, the stor
             "environment variables. Or one snapshot file.",
         ),
         Flag("list", "List the backups in -from, and recover nothing.", kind="bool"),
+        Flag(
+            "only-revocations",
+            "With -to-time or -to-index, also undo the later deletions of people and secret IDs, password changes, "
+            "rotations and locks.",
+            kind="bool",
+        ),
         Flag(
             "recovery-keys",
             "Decrypt the backup with the recovery keys instead of its seal. The configured seal then wraps the keys.",

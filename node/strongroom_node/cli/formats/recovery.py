@@ -12,7 +12,7 @@ _SECTIONS: Final = {
     "rotated_credentials": "Rotated later, so the recovered credential no longer works",
     "missing_keys": "Keys created later, without which their ciphertexts and signatures are lost",
     "unrevoked_leases": "Later leases whose mount is missing; delete their accounts in the external system",
-    "later_changes": "Later changes that the recovered state lacks",
+    "later_changes": "Later changes, which are undone except for the revocations and decisions that stay",
 }
 
 
