@@ -22,7 +22,6 @@ x-configuration: &configuration |
     "ui": true,
     "storage": {"mysql": {"address": "database:3306", "username": "vault", "password": "vault_password", "plaintext_connection_allowed": "true"}},
     "listener": {"tcp": {"address": "0.0.0.0:8200", "tls_disable": true}},
-    "undo_window": "72h",
     "log_level": "info",
     "default_lease_ttl": "168h",
     "max_lease_ttl": "720h"

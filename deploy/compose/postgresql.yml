@@ -22,7 +22,6 @@ x-configuration: &configuration |
     "ui": true,
     "storage": {"postgresql": {"connection_url": "postgres://vault:vault_password@database:5432/vault?sslmode=disable"}},
     "listener": {"tcp": {"address": "0.0.0.0:8200", "tls_disable": true}},
-    "undo_window": "72h",
     "log_level": "info",
     "default_lease_ttl": "168h",
     "max_lease_ttl": "720h"

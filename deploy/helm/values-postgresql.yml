@@ -71,7 +71,6 @@ server:
         telemetry { unauthenticated_metrics_access = true }
       }
 
-      undo_window = "72h"
       telemetry {
         disable_hostname = true
         # Metrics need no token here, so omit the names of policies and the number of root tokens.

@@ -82,7 +82,6 @@ server:
         }
 
         audit_file_dirs = ["/vault/audit"]
-        undo_window = "72h"
         telemetry {
           disable_hostname = true
           # Metrics need no token here, so omit the names of policies and the number of root tokens.

@@ -332,6 +332,16 @@ groups:
         for: 11m
         labels: {severity: warning, origin: problems}
         annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomSecretsNotRevoked.md}
+      - alert: StrongroomMountTainted
+        expr: vault_problems{code=~"mount_tainted"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "the mount {{ $labels.mount }} serves no requests", runbook: runbooks/StrongroomMountTainted.md}
+      - alert: StrongroomNamespaceTainted
+        expr: vault_problems{code=~"namespace_tainted"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "the deletion of the namespace {{ $labels.mount }} is stuck", runbook: runbooks/StrongroomNamespaceTainted.md}
       - alert: StrongroomWebhookFailing
         # Retries are at most five minutes apart.
         expr: |-

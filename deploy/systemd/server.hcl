@@ -47,7 +47,6 @@ audit "file" "main" {
 }
 
 audit_file_dirs = ["/var/log/strongroom"]
-undo_window     = "72h"
 telemetry {
   disable_hostname = true
   # Metrics need no token here, so omit the names of policies and the number of root tokens.

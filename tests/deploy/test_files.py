@@ -61,7 +61,6 @@ def test_shipped_configuration_has_no_unexpected_warning(name):
     (device,) = loaded.config.audit_devices
     options = device.sink_options
     assert options["file_path"] == "stdout" or options.keys() >= {"max_bytes", "max_duration", "max_files"}
-    assert loaded.config.undo_window
     assert loaded.config.ui
     assert loaded.config.enable_unauthenticated_access == ()
     assert loaded.config.telemetry.disable_hostname or name in {"compose/postgresql", "compose/mysql"}

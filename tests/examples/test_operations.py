@@ -234,7 +234,7 @@ export VAULT_ADDR=https://127.0.0.2:8210
 
 def test_tools_for_a_mistake_name_its_author_and_print_their_plans(tmp_path):
     make_mistakes = Step("""
-start one 127.0.0.1 "$SEAL"$'\\nundo_window = "1h"'
+start one 127.0.0.1 "$SEAL"
 export VAULT_TOKEN=$(strongroom operator init -recovery-shares=1 -recovery-threshold=1 -format=json | jq -r .root_token)
 retry strongroom secrets enable -path=secret kv-v2
 strongroom audit enable file file_path="$PWD/audit.log"

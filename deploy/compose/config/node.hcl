@@ -20,7 +20,6 @@ listener "tcp" {
 
 audit_file_dirs = ["/vault/logs"]
 log_format      = "json"
-undo_window     = "72h"
 telemetry {
   disable_hostname = true
   # Metrics need no token here, so omit the names of policies and the number of root tokens.

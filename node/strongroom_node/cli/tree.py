@@ -45,6 +45,7 @@ _AUTH = CommandGroup(
         "help": _create_leaf("auth_help:HELP", "Prints usage for an auth method"),
         "list": _create_leaf("auth:LIST", "Lists enabled auth methods"),
         "move": _create_leaf("auth:MOVE", "Moves an auth method to a new path"),
+        "restore": _create_leaf("restore:AUTH_METHOD", "Restores a disabled auth method"),
         "tune": _create_leaf("auth:TUNE", "Tunes an auth method configuration"),
     },
 )
@@ -119,6 +120,7 @@ _NAMESPACE = CommandGroup(
         "lock": _create_leaf("namespace:LOCK", "Locks the API of a namespace"),
         "lookup": _create_leaf("namespace:LOOKUP", "Looks up a namespace"),
         "patch": _create_leaf("namespace:PATCH", "Patches a namespace"),
+        "restore": _create_leaf("restore:NAMESPACE", "Restores a deleted namespace"),
         "scan": _create_leaf("namespace:SCAN", "Lists all descendant namespaces"),
         "unlock": _create_leaf("namespace:UNLOCK", "Unlocks the API of a namespace"),
         "usage": _create_leaf("namespace:USAGE", "Shows the usage and limits of namespaces"),
@@ -301,7 +303,7 @@ _SECRETS = CommandGroup(
         "enable": _create_leaf("secrets:ENABLE", "Enables a secrets engine"),
         "list": _create_leaf("secrets:LIST", "Lists enabled secrets engines"),
         "move": _create_leaf("secrets:MOVE", "Moves a secrets engine to a new path"),
-        "restore": _create_leaf("secrets_restore:RESTORE", "Restores a disabled secrets engine"),
+        "restore": _create_leaf("restore:SECRETS_ENGINE", "Restores a disabled secrets engine"),
         "tune": _create_leaf("secrets:TUNE", "Tunes a secrets engine configuration"),
     },
 )

@@ -16,6 +16,7 @@ from strongroom_node.config.storage import StorageConfig
 from strongroom_node.config.telemetry import TelemetryConfig
 from strongroom_node.hcl import HCLError, Literal, Value
 from strongroom_node.plugin_host.binary import PluginBinary
+from strongroom_node.sdk.internal._trash import UNDO_WINDOW_SECONDS_DEFAULT
 from strongroom_node.telemetry.log import parse_level
 
 LEASE_TTL_SECONDS_DEFAULT: Final = 2_764_800.0
@@ -187,8 +188,8 @@ class ServerConfig:
     `/vault/logs`, `/vault/audit` and `/var/log`."""
     snapshot_dirs: tuple[str, ...] = setting(values.read_strings, ())
     """Directories allowed for automated snapshots, in addition to `snapshots` in the storage directory."""
-    undo_window: float = setting(values.read_duration, 0.0)
-    """How long `secrets disable` and `kv metadata delete` can be undone; 0 makes them final."""
+    undo_window: float = setting(values.read_duration, UNDO_WINDOW_SECONDS_DEFAULT)
+    """How long a deleted KV v2 secret, mount or namespace stays in the trash; 0 erases it at once."""
     unsafe_cross_namespace_identity: bool = setting(values.read_boolean, default=False)
     unsafe_relative_paths: bool = setting(values.read_boolean, default=False)
     allow_unauthenticated_workflows: bool = setting(values.read_boolean, default=False)

@@ -7,6 +7,7 @@ from typing import Any, Final
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
+from strongroom_node.sdk.internal._trash import UNDO_WINDOW_SECONDS_DEFAULT
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
 SYSTEM_TTL_SECONDS: Final = 768 * 3600.0
@@ -37,8 +38,8 @@ class CoreConfig:
     data_directory: Path | None = None
     """The node's data directory; None if it stores no files."""
     tracks_usage: bool = True
-    undo_window: float = 0.0
-    """How long removed KV v2 secrets and disabled mounts can still be restored."""
+    undo_window: float = UNDO_WINDOW_SECONDS_DEFAULT
+    """How long deleted KV v2 secrets, mounts and namespaces can still be restored."""
     plugin_settings: HostSettings = field(default_factory=HostSettings)
     pkcs11_libraries: dict[str, str] = field(default_factory=dict)
     declared_plugins: tuple[PluginBinary, ...] = ()

@@ -1,16 +1,18 @@
-"""Enables, tunes, moves and disables mounts."""
+"""Enables, tunes, moves, disables and restores mounts."""
 
+import asyncio
 from collections import OrderedDict
 from contextlib import suppress
 from typing import Any
+from weakref import WeakValueDictionary
 
 import msgspec
 import structlog
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
-from strongroom_node.core.task_backup import back_up_tasks
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.core.mounts.trash import TrashedMount
+from strongroom_node.core.task_backup import back_up_tasks, delete_scheduled_task_backup, restore_scheduled_tasks
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, RequestError
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 
@@ -46,6 +48,8 @@ class MountManager:
         """
         self._components = components
         self._move_statuses = statuses
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """One lock per accessor, so that a call that fails cannot untaint a mount that another one is removing."""
 
     async def enable(self, mount: Mount) -> None:
         """Enable a new mount. Raises BadRequest if its external plugin does not start."""
@@ -61,32 +65,60 @@ class MountManager:
         self._components.router.refresh()
 
     async def disable(self, mount: Mount, undo_window_seconds: float = 0.0) -> None:
-        """Taint a mount, revoke its leases, and delete its data and its entry. Repeat the call after a failure.
+        """Taint a mount, revoke its leases, and move it to the trash. Without `undo_window_seconds`, erase it there.
 
-        With `undo_window_seconds`, the data stays in the trash for that long.
+        If a revocation fails, the mount serves again. After an interruption, it stays tainted until the call is
+        repeated.
         """
         components = self._components
         require_removable(components, mount)
+        async with self._locks.setdefault(mount.accessor, asyncio.Lock()):
+            current_mount = components.mounts.get_by_accessor(mount.accessor)
+            if current_mount is None or current_mount.path != mount.path:
+                return  # the call that held the lock has disabled or moved it
+            entry = await self._move_to_trash(current_mount, undo_window_seconds)
+        components.router.refresh()
+        _log.info("unmounted", path=mount.path, type=mount.type)
+        if not entry.expires_at:
+            await components.mounts.trash.erase(entry)
+
+    async def _move_to_trash(self, mount: Mount, undo_window_seconds: float) -> TrashedMount:
+        components = self._components
         tainted_mount = await self._taint_mount(mount)
-        await self._announce_unmount(mount)
-        await components.leases.revoke_prefix(mount.path)
+        try:
+            await self._revoke_leases(mount)
+        except Exception:
+            with suppress(BadRequest):  # it was tuned in the meantime
+                await components.mounts.replace(tainted_mount, mount)
+            raise
         await self.tear_down(mount)
         # Once the mount is gone, secret sync deletes the copies of its secrets from their destinations.
         await components.sync.enqueue_mount(mount.accessor)
         if mount.is_auth:
-            await components.identity.delete_mount_aliases(mount.accessor)
+            await components.identity.delete_mount_aliases(mount)
             components.lockout.delete_for_mount(mount.accessor)
-        if undo_window_seconds > 0:
-            await back_up_tasks(components, mount)
-            now = components.now()
-            untainted_mount = msgspec.structs.replace(mount, tainted=False)
-            entry = TrashedMount(mount=untainted_mount, disabled_at=now, expires_at=now + undo_window_seconds)
-            await components.mounts.move_to_trash(tainted_mount, entry)
-        else:
-            await erase_mount_data(components.scope.view(mount.storage_prefix))
-            await components.mounts.remove(tainted_mount)
-        components.router.refresh()
-        _log.info("unmounted", path=mount.path, type=mount.type)
+        await back_up_tasks(components, mount)
+        now = components.now()
+        entry = TrashedMount(
+            mount=msgspec.structs.replace(mount, tainted=False),
+            disabled_at=now,
+            expires_at=now + undo_window_seconds if undo_window_seconds > 0 else 0.0,
+        )
+        await components.mounts.move_to_trash(tainted_mount, entry)
+        return entry
+
+    async def restore(self, entry: TrashedMount, target: str) -> None:
+        """Serve a mount of the trash at a free path. An auth method stays tainted until it has its aliases again."""
+        components = self._components
+        mount = msgspec.structs.replace(entry.mount, path=target, tainted=entry.mount.is_auth)
+        async with self._locks.setdefault(mount.accessor, asyncio.Lock()):
+            await restore_scheduled_tasks(components, mount)
+            await components.mounts.restore(entry, mount)
+            await delete_scheduled_task_backup(components, mount)
+            if mount.tainted:
+                await self._untaint_mount(mount, target)
+        await components.sync.enqueue_mount(mount.accessor)
+        _log.info("mount restored", path=target, type=mount.type)
 
     async def move(self, mount: Mount, target: str, migration_id: str, *, requester: Namespace | None = None) -> None:
         """Taint a mount, revoke the leases of its old path, and serve it at the new path. Its data is not moved.
@@ -95,23 +127,43 @@ class MountManager:
         the `requester`, the status is reported there.
         """
         components = self._components
-        tainted_mount = await self._taint_mount(mount)
         requester = requester or components.namespace
         prefix = requester.build_relative_path(components.namespace)
         info = {"source_mount": prefix + mount.path, "target_mount": prefix + target, "status": "in-progress"}
-        self._record_status(requester, migration_id, info)
-        try:
-            await self._announce_unmount(mount)
-            await components.leases.revoke_prefix(mount.path)
-            await components.mounts.replace(tainted_mount, msgspec.structs.replace(mount, path=target, tainted=False))
-            components.router.refresh()
-        except BaseException:
-            with suppress(BadRequest):  # the move may commit even though this task was canceled
-                await components.mounts.replace(tainted_mount, mount)
-            self._record_status(requester, migration_id, {**info, "status": "failure"})
-            raise
+        async with self._locks.setdefault(mount.accessor, asyncio.Lock()):
+            tainted_mount = await self._taint_mount(mount)
+            self._record_status(requester, migration_id, info)
+            try:
+                await self._revoke_leases(mount)
+                await self._untaint_mount(tainted_mount, target)
+            except BaseException:
+                with suppress(BadRequest):  # the move may commit even though this task was canceled
+                    await components.mounts.replace(tainted_mount, mount)
+                self._record_status(requester, migration_id, {**info, "status": "failure"})
+                raise
         self._record_status(requester, migration_id, {**info, "status": "success"})
         _log.info("mount moved", source=mount.path, target=target, migration_id=migration_id)
+
+    async def _revoke_leases(self, mount: Mount) -> None:
+        """Revoke the leases of a tainted mount. Raises BadRequest if its external system fails."""
+        await self._announce_unmount(mount)
+        try:
+            await self._components.leases.revoke_prefix(mount.path)
+        except ClusterOnHold:
+            raise
+        except (RequestError, OSError) as error:
+            reason = "; ".join(error.messages) if isinstance(error, RequestError) else type(error).__name__
+            raise BadRequest(
+                f'failed to revoke a lease of "{mount.path}", so the mount stays: {reason}. Retry once the cause is '
+                f'fixed, or first abandon the leases with "strongroom lease revoke -force -prefix {mount.path}"'
+            ) from error
+
+    async def _untaint_mount(self, tainted_mount: Mount, path: str) -> None:
+        components = self._components
+        if tainted_mount.is_auth:
+            await components.identity.restore_mount_aliases(tainted_mount)
+        await components.mounts.replace(tainted_mount, msgspec.structs.replace(tainted_mount, path=path, tainted=False))
+        components.router.refresh()
 
     async def tear_down(self, mount: Mount) -> None:
         """Let the engine delete its external objects. A failure is only logged, so that the mount can be disabled."""
@@ -141,16 +193,6 @@ class MountManager:
         # once it completes.
         await self._components.mounts.replace(tainted_mount, tainted_mount)
         return tainted_mount
-
-    def warn_of_tainted_mounts(self) -> None:
-        """Log mounts whose removal or move was interrupted. They serve no requests until it is repeated."""
-        for mount in self._components.mounts.all().values():
-            if mount.tainted:
-                _log.warning(
-                    "mount is unavailable because its removal or move was interrupted",
-                    path=mount.path,
-                    advice="disable or move it again",
-                )
 
     def _record_status(self, requester: Namespace, migration_id: str, info: dict[str, Any]) -> None:
         self._move_statuses[requester.id, migration_id] = info

@@ -21,6 +21,14 @@ KV_NAMES: Final = Difference(
     handback=Effect(Action.CORRECT),
     is_tested=False,
 )
+TRASH: Final = Difference(
+    request="Delete a KV v2 secret's metadata, a mount or a namespace",
+    strongroom="Restorable: it stays in the trash for 72 hours, and the response has a warning",
+    vault="Erased",
+    openbao="Erased",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 KV_EXCLUDE_DELETED: Final = Difference(
     request="List with `exclude_deleted` a secret whose `delete_version_after` has not passed",
     strongroom="Listed",

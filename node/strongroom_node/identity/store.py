@@ -17,6 +17,7 @@ from strongroom_node.identity import (
     groups,
     keys,
     memberships,
+    mount_aliases,
     offboarding,
     scim,
     scim_users,
@@ -38,8 +39,6 @@ ENTITY_CACHE_BYTES_MAX: Final = 64 << 20
 """Memory budget of the whole `ResolvedEntity` cache: enough for 20,000 entities with one alias and a few groups."""
 _ENTITY_BYTES: Final = 1000
 """Estimated size of a cache entry without its template values and policy names."""
-_DELETE_BATCH_SIZE: Final = 500
-"""Number of aliases that one transaction deletes."""
 
 _log = structlog.get_logger("identity")
 
@@ -343,27 +342,16 @@ class IdentityStore:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(updated_alias, updated=now), now)
 
-    async def delete_mount_aliases(self, accessor: str) -> None:
+    async def delete_mount_aliases(self, mount: Mount) -> None:
         """Delete the aliases of a mount that is being disabled. Their entities and groups remain."""
-        while self.view.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=1):
-            with self.view.transaction() as tx:
-                for name in tx.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=_DELETE_BATCH_SIZE):
-                    path = f"{keys.ALIAS_NAME}{accessor}/{name}"
-                    alias_id, entity_id = keys.unpack_pair(tx.get(path) or b"")
-                    tx.delete(path)
-                    entity = entities.get(tx, entity_id)
-                    if entity is not None:
-                        entities.remove_alias(tx, entity, alias_id, self.now())
-            await tx.commit()
-        while self.view.list_page(f"{keys.GROUP_ALIAS_NAME}{accessor}/", limit=1):
-            with self.view.transaction() as tx:
-                for name in tx.list_page(f"{keys.GROUP_ALIAS_NAME}{accessor}/", limit=_DELETE_BATCH_SIZE):
-                    path = f"{keys.GROUP_ALIAS_NAME}{accessor}/{name}"
-                    group = groups.get(tx, keys.unpack_pair(tx.get(path) or b"")[1])
-                    tx.delete(path)
-                    if group is not None:
-                        groups.put(tx, group, msgspec.structs.replace(group, alias=None, updated=self.now()))
-            await tx.commit()
+        await mount_aliases.delete_aliases(self.view, mount.accessor, self._get_alias_backup(mount), self.now())
+
+    async def restore_mount_aliases(self, mount: Mount) -> None:
+        """Undo `delete_mount_aliases`, before the mount serves logins again."""
+        await mount_aliases.restore_aliases(self.view, self._get_alias_backup(mount), self.now())
+
+    def _get_alias_backup(self, mount: Mount) -> StorageView:
+        return self.get_mount_view(mount).sub_view(".trashed-aliases/")
 
     def get_mount_view(self, mount: Mount) -> StorageView:
         """Return an auth method's storage, to check how it names its aliases."""

@@ -1,4 +1,4 @@
-"""Deletes a tainted namespace: its leases and external objects, then its data, and finally its record."""
+"""Deletes a tainted namespace: its leases, external objects and tokens. Then it moves to the trash, or is erased."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
@@ -8,10 +8,13 @@ import structlog
 from strongroom_node.core.components import Components
 from strongroom_node.core.mount_manager import require_removable
 from strongroom_node.expiration.revocation import is_fatal_error
+from strongroom_node.identity.mfa.records import LOGIN_EXPIRY_PREFIX, LOGIN_PREFIX
+from strongroom_node.lease_index.index import POSTPONED_INDEX
 from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.tokens import build_link_key
+from strongroom_node.namespaces.trash import DELETE_BATCH_SIZE
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.tokens.record import SHADOW, decode_entry
 from strongroom_storage.transaction import Transaction
@@ -19,8 +22,14 @@ from strongroom_storage.transaction import Transaction
 if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 
-DELETE_BATCH_SIZE: Final = 256
-"""The number of keys that one transaction deletes. A batch takes about 3 ms."""
+_LEASE_PREFIXES: Final = ("id", "due", "token", "irrevocable", POSTPONED_INDEX, "entity")
+"""The leases and their indexes below `lease/`. The scheduled tasks there resume after a restore."""
+
+_SESSION_PREFIXES: Final = (
+    *("token/accessor", "token/parent", "cubbyhole", "shares"),
+    *("oidc/grant", f"mfa/{LOGIN_PREFIX}", f"mfa/{LOGIN_EXPIRY_PREFIX}"),
+)
+"""What tokens leave behind, the OIDC provider's codes and access tokens, and the logins that wait for MFA."""
 
 _log = structlog.get_logger("core")
 
@@ -64,10 +73,33 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
                 "cannot delete the external objects of a disabled mount", path=mount.path, error=type(error).__name__
             )
         components.lockout.delete_for_mount(mount.accessor)
-    await _purge(tree, components, record)
+    if not await _move_to_trash(tree, components, record):
+        await tree.trash.erase_children(record.id)
+        await _purge(tree, components, record)
     tree.evict(record.id)
     _log.info("namespace deleted", path=record.path, id=record.id)
     return True
+
+
+async def _move_to_trash(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> bool:
+    """Delete what must not return with a restore, and then the record. Return False if there is no undo window."""
+    commits = CommitPipeline(tree.node.lease_rate_limiter)
+    has_window = True
+    is_trashed = False
+    while has_window and not is_trashed:
+        await commits.wait_for_slot()
+        with components.scope.view("").transaction() as tx:
+            has_window = tree.trash.get_window(tx, record) > 0  # a request may erase the namespace meanwhile
+            if has_window and not (
+                any(tx.delete_tree(f"lease/{prefix}", DELETE_BATCH_SIZE) for prefix in _LEASE_PREFIXES)
+                or _delete_tokens(tree, components, tx)
+                or any(tx.delete_tree(prefix, DELETE_BATCH_SIZE) for prefix in _SESSION_PREFIXES)
+            ):
+                tree.trash.add(tx, record, tree.node.now())
+                is_trashed = True
+        commits.add(tx)
+    await commits.finish()
+    return is_trashed
 
 
 async def _purge(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> None:

@@ -1,4 +1,4 @@
-"""The operations of one namespace on its descendants: create, read, lock and delete them, and set their limits.
+"""The operations of one namespace on its descendants: create, read, lock, delete, restore and limit them.
 
 To "open" a namespace is to build its components, such as its mount table and token store, in memory.
 """
@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from strongroom_node.core.mounts.table import MountTable, build_default_mounts
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY
 from strongroom_node.namespaces.deletion import require_deletable
-from strongroom_node.namespaces.ledger import WorkKind
+from strongroom_node.namespaces.ledger import WorkKind, write_as_server
 from strongroom_node.namespaces.limits import ZERO_USAGE, Usage
 from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, parse_namespace_suffix, validate_name
 from strongroom_node.namespaces.store import (
@@ -27,6 +27,8 @@ from strongroom_node.namespaces.store import (
     build_locked_error,
     build_not_found_error,
 )
+from strongroom_node.namespaces.tokens import revoke_batch_tokens
+from strongroom_node.namespaces.trash import TrashedNamespace
 from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
@@ -219,16 +221,20 @@ class Descendants:
             raise BadRequest(self._tree.node.barrier.explain_format_wait("a namespace", REQUIRED_FORMAT))
         if len(self._ancestor_ids) >= DEPTH_MAX:
             raise BadRequest(f"namespaces can be nested at most {DEPTH_MAX} levels deep")
+        self._require_room_for_child(tx, name)
+        namespace_id = random_base62(ID_CHARACTERS)
+        while self._tree.ledger.has_entry(tx, namespace_id):
+            namespace_id = random_base62(ID_CHARACTERS)
+        path = f"{self._namespace.path}{name}/"
+        return NamespaceRecord(id=namespace_id, uuid=random_uuid(), path=path, ancestors=self._ancestor_ids)
+
+    def _require_room_for_child(self, tx: Transaction, name: str) -> None:
+        """Raise NotFound if this namespace is being deleted, and BadRequest if one of its mounts has the name."""
         if not self._namespace.is_root:
             own_record = self._store.get(self._namespace.id, tx)
             if own_record is None or own_record.tainted:
                 raise build_not_found_error()
         self._tree.open(self._namespace.id).components.mounts.require_path_available_in_transaction(tx, name + "/")
-        namespace_id = random_base62(ID_CHARACTERS)
-        while self._store.get(namespace_id, tx) is not None:
-            namespace_id = random_base62(ID_CHARACTERS)
-        path = f"{self._namespace.path}{name}/"
-        return NamespaceRecord(id=namespace_id, uuid=random_uuid(), path=path, ancestors=self._ancestor_ids)
 
     def _write_initial_records(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Write the built-in mounts, the default policy and the token salt, without opening the namespace."""
@@ -295,15 +301,15 @@ class Descendants:
 
     # --- deleting
 
-    async def delete(self, name: str, depth: int, *, force: bool) -> bool:
-        """Start deleting a child, and wait briefly for completion. Return False if it does not exist.
+    async def delete(self, name: str, depth: int, *, force: bool) -> float | None:
+        """Start deleting a child, and wait briefly. Return its undo window in seconds, or None if it does not exist.
 
         `depth` is the depth of the namespace whose policy allows the request. Raises BadRequest or ClusterOnHold.
         """
-        with self._store.transaction() as tx:
+        with write_as_server(), self._store.transaction() as tx:
             record = self._store.get_child(self._namespace.id, name, tx)
             if record is None:
-                return False
+                return None
             if tx.for_view(self._store.get_child_names_view(record.id)).list_page(limit=1):
                 raise BadRequest("unable to delete namespace containing child namespaces")
             if record.lock is not None and record.lock.depth < depth:
@@ -316,6 +322,10 @@ class Descendants:
                 )
             if self._tree.node.takeover_hold.is_on_hold():
                 require_deletable(self._tree.open(record.id).components)
+            if not record.tainted:  # otherwise it may be half erased already
+                self._tree.trash.set_window(tx, record, self._tree.node.config.undo_window)
+                revoke_batch_tokens(tx, self._store.create_scope(record.id))
+            window_seconds = self._tree.trash.get_window(tx, record)
             self._store.put(tx, replace(record, tainted=True, is_forced=record.is_forced or force))
             self._tree.ledger.set_due(tx, record.id, WorkKind.LEASES, DUE_IMMEDIATELY)
         await tx.commit()
@@ -323,7 +333,51 @@ class Descendants:
             async with asyncio.timeout(DELETION_WAIT_SECONDS):
                 while not self._tree.node.barrier.is_sealed and self._store.get(record.id) is not None:  # noqa: ASYNC110
                     await asyncio.sleep(_DELETION_POLL_SECONDS)
-        return True
+        return window_seconds
+
+    # --- the trash
+
+    async def iter_trashed(self, parent: NamespaceRecord | None = None) -> AsyncIterator[TrashedNamespace]:
+        """Yield the children of `parent`, or of this namespace, that can be restored."""
+        async for entry in self._tree.trash.iter_children(self._namespace.id if parent is None else parent.id):
+            if entry.expires_at > self._tree.node.now():
+                yield entry
+
+    def list_trashed_namesakes(self, name: str) -> list[TrashedNamespace]:
+        """Return the restorable children that had a name, the latest first. A tainted one is on its way there."""
+        now = self._tree.node.now()
+        with self._store.transaction() as tx:
+            entries = self._tree.trash.list_namesakes(tx, self._namespace.id, name)
+            record = self._store.get_child(self._namespace.id, name, tx)
+            if record is not None and record.tainted:
+                expires_at = now + self._tree.trash.get_window(tx, record)
+                entries.append(TrashedNamespace(record=record, deleted_at=now, expires_at=expires_at))
+        return sorted((entry for entry in entries if entry.expires_at > now), key=lambda entry: -entry.deleted_at)
+
+    async def restore(self, entry: TrashedNamespace, name: str, *, dry_run: bool) -> None:
+        """Serve a deleted child again under a free name. Raises BadRequest or TooManyRequests."""
+        validate_name(name)
+        path = f"{self._namespace.path}{name}/"
+        if entry.record.tainted:
+            raise BadRequest(f'the namespace "{entry.record.path}" can be restored once its leases are revoked')
+        with self._store.transaction() as tx:
+            if self._store.get_child(self._namespace.id, name, tx) is not None:
+                raise BadRequest(f'the namespace "{path}" exists; restore the deleted one under another name with "to"')
+            self._require_room_for_child(tx, name)
+            if dry_run:
+                return
+            self._tree.trash.restore(tx, entry, path)
+        await tx.commit()
+        _log.info("namespace restored", path=path, id=entry.record.id)
+
+    async def erase(self, entry: TrashedNamespace) -> None:
+        """Erase a child that `list_trashed_namesakes` has just returned. A tainted one is erased by its deletion."""
+        if entry.record.tainted:
+            with write_as_server(), self._store.transaction() as tx:
+                self._tree.trash.set_window(tx, entry.record, 0)
+            await tx.commit()
+        else:
+            await self._tree.trash.erase(entry)
 
 
 def _require_untainted(record: NamespaceRecord) -> NamespaceRecord:

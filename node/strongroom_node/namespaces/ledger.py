@@ -7,9 +7,11 @@ two due times.
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import StrEnum
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 import msgspec
@@ -77,6 +79,16 @@ class DueWork(NamedTuple):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 decode_entry: Final = msgspec.msgpack.Decoder(LedgerEntry).decode
+
+
+@contextmanager
+def write_as_server() -> Iterator[None]:
+    """Treat a request's writes like background work, which has no limits and may write to a tainted namespace."""
+    context_token = CURRENT_REQUEST.set(None)
+    try:
+        yield
+    finally:
+        CURRENT_REQUEST.reset(context_token)
 
 
 class Ledger:
@@ -254,6 +266,37 @@ class Ledger:
         self._put_entry(entries, record.id, entry, LedgerEntry())
         entries.delete(record.id)
 
+    # --- namespaces in the trash
+
+    def has_entry(self, tx: Transaction, namespace_id: str) -> bool:
+        """Return whether a namespace exists or is in the trash."""
+        return tx.for_view(self._entries).get(namespace_id) is not None
+
+    def suspend_entry(self, tx: Transaction, record: NamespaceRecord) -> None:
+        """Cancel the work of a namespace that moves to the trash. Only its bytes still count for its ancestors."""
+        entries = tx.for_view(self._entries)
+        entry = self.get(record.id, tx)
+        self._add_to_ancestors(entries, record, Usage(mounts=-entry.usage.mounts, namespaces=-1))
+        self._put_entry(entries, record.id, entry, replace(entry, leases_due=math.inf, periodic_due=math.inf))
+
+    def resume_entry(self, tx: Transaction, record: NamespaceRecord) -> None:
+        """Undo `suspend_entry`. Raises TooManyRequests if an ancestor has no room for the namespace or its mounts."""
+        entries = tx.for_view(self._entries)
+        entry = self.get(record.id, tx)
+        self._add_to_ancestors(entries, record, Usage(mounts=entry.usage.mounts, namespaces=1))
+        self._put_entry(entries, record.id, entry, replace(entry, leases_due=self._now(), periodic_due=self._now()))
+
+    def delete_suspended_entry(self, tx: Transaction, record: NamespaceRecord) -> None:
+        """Delete the entry of an erased namespace, and subtract its bytes from its ancestors.
+
+        Release 0.9.0 may have erased one of those, and has then subtracted the bytes from the others above it.
+        """
+        entries = tx.for_view(self._entries)
+        ancestors = tuple(takewhile(lambda each: self.has_entry(tx, each), reversed(record.ancestors)))
+        usage_delta = Usage(size=-self.get(record.id, tx).usage.size)
+        self._add_to_ancestors(entries, replace(record, ancestors=ancestors), usage_delta)
+        entries.delete(record.id)
+
 
 def _enforce_limits(record: NamespaceRecord, new_usage: Usage, usage_delta: Usage) -> None:
     """Raise TooManyRequests if the current request's change exceeds one of a namespace's limits."""
@@ -267,4 +310,5 @@ def _enforce_limits(record: NamespaceRecord, new_usage: Usage, usage_delta: Usag
         usage_delta = replace(usage_delta, size=0)
     if (exceeded_limit := find_exceeded_limit(record.limits, new_usage, usage_delta)) is not None:
         name, limit = exceeded_limit
-        raise TooManyRequests(f'namespace quota exceeded: {name} of "{record.path}" is {limit}')
+        advice = "; deleted data counts until it is erased from sys/trash" if name == "max_bytes" else ""
+        raise TooManyRequests(f'namespace quota exceeded: {name} of "{record.path}" is {limit}{advice}')

@@ -1,7 +1,7 @@
 """The records of all namespaces, and the lookup of a namespace by path or ID without loading its components.
 
 Below `namespaces/`, `id/<id>` holds the record, and `name/<parent id>/<name>` the ID.
-The other keys hold per-namespace usage counters and due times; see `ledger.py`.
+Other keys hold per-namespace usage counters and due times; see `ledger.py`. `trash.py` has the deleted namespaces.
 """
 
 from dataclasses import dataclass

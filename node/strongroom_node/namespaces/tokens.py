@@ -15,15 +15,25 @@ from typing import Final
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.ids import generate_salt
 from strongroom_node.tokens.record import SHADOW, decode_entry, encode_entry
 from strongroom_node.tokens.revocation import TokenTreeLookup
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.tombstones import TombstoneStore
+from strongroom_node.tokens.vault_tokens import VaultBatchToken
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 _BATCH_KEY_CONTEXT: Final = b"batch key of namespace "
+
+BATCH_SALT_KEY: Final = "batch-salt"
+"""The key, below `token/`, of a random part of the batch key's context. Only a deleted or restored namespace has it."""
+
+
+def revoke_batch_tokens(tx: Transaction, scope: Scope) -> None:
+    """Invalidate every batch token of a namespace, which changes the key that encrypts them."""
+    tx.for_view(scope.view("token/")).put(BATCH_SALT_KEY, generate_salt())
 
 
 def build_link_key(key: str, namespace: Namespace) -> str:
@@ -59,8 +69,15 @@ class TenantTokenStore(TokenStore):
     def _get_batch_key(self) -> bytes | None:
         """Derive the batch token key from the root namespace's, so that a rekey need not open every namespace."""
         root_batch_key = self._ancestors[0].get_cached("batch-key", bytes)
-        context = _BATCH_KEY_CONTEXT + self.namespace.id.encode()
+        context = _BATCH_KEY_CONTEXT + self.namespace.id.encode() + self._get_batch_salt()
         return None if root_batch_key is None else hmac.digest(root_batch_key, context, "sha256")
+
+    def _get_batch_salt(self) -> bytes:
+        return self._view.get_cached(BATCH_SALT_KEY, bytes) or b""
+
+    def _decrypt_vault_batch(self, token: str) -> VaultBatchToken | None:
+        """Reject the batch tokens from before a takeover once the namespace was deleted. They have Vault's keys."""
+        return None if self._get_batch_salt() else super()._decrypt_vault_batch(token)
 
     def _lookup_parent(self, key: str) -> TokenEntry | None:
         for view in (self._view, *self._ancestors):

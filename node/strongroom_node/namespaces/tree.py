@@ -17,6 +17,7 @@ from strongroom_node.namespaces.pipeline import TenantAdmission, TenantPipeline
 from strongroom_node.namespaces.router import NamespaceRouter
 from strongroom_node.namespaces.scheduler import NamespaceScheduler
 from strongroom_node.namespaces.store import ROOT_LINEAGE, NamespaceLineage, NamespaceStore, build_not_found_error
+from strongroom_node.namespaces.trash import NamespaceTrash
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.namespace import ROOT_ID
@@ -72,6 +73,7 @@ class NamespaceTree:
         self.node = node
         self.store = NamespaceStore(node.barrier)
         self.ledger = Ledger(node.barrier, self.store, node.now)  # accounts for each namespace's storage usage
+        self.trash = NamespaceTrash(node.barrier, self.store, self.ledger, node.lease_rate_limiter)
         node.barrier.add_tenant_write_hook(self.ledger.record_write)
         node.barrier.record_cache.partition_by_tenant(self.store.find_tenant)
         self.router = NamespaceRouter(self)
@@ -101,8 +103,11 @@ class NamespaceTree:
         """
         runtime = self._open_runtimes.get(namespace_id)
         if runtime is not None:
-            self._open_runtimes.move_to_end(namespace_id)
-            return runtime
+            lineage = self.store.find_by_id(namespace_id)
+            if lineage is None or lineage.namespace.path == runtime.components.namespace.path:
+                self._open_runtimes.move_to_end(namespace_id)
+                return runtime
+            self.evict(namespace_id)  # another process has restored it from the trash under a new name
         if namespace_id == ROOT_ID:
             return self.root
         if self._is_closed:

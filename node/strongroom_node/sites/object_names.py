@@ -56,7 +56,10 @@ _USAGE_START_TIME_KEY: Final = "core/usage-began"
 _OMITTED_PREFIXES: Final = (
     *("token/", "lease/", "cubbyhole/", "shares/", "core/wrapping-key"),
     *("counters/", _USAGE_START_TIME_KEY, CHANGE_MARKER_PREFIX),
-    *(NAMESPACES_PREFIX + index for index in ("name/", "ledger/", "due/", CHANGE_MARKER_PREFIX)),
+    *(
+        NAMESPACES_PREFIX + index
+        for index in ("name/", "ledger/", "due/", "trash/", "trash-due/", CHANGE_MARKER_PREFIX)
+    ),
     *(f"identity/entity/{index}/" for index in ("name", "merged", "group", "joined")),
     *(f"identity/group/{index}/" for index in ("name", "member", "size", "child", "parent")),
     *("identity/alias/", "identity/group-alias/"),

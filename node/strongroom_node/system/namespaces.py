@@ -12,6 +12,7 @@ from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.visibility import list_accessible_paths
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Int, Map, MountPath, StringList, Text, Unsupported
+from strongroom_node.sdk.internal._trash import describe_deletion
 from strongroom_node.sdk.path import Exposure, Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -42,7 +43,7 @@ def _describe_namespace(engine: "SystemEngine", record: NamespaceRecord) -> dict
     return data
 
 
-def _parse_name(request: Request) -> str:
+def parse_name(request: Request) -> str:
     """Return the name of the request's child namespace. Raises BadRequest for the path of a deeper namespace."""
     name: str = request.get("path")
     if "/" in name or not name:
@@ -52,7 +53,7 @@ def _parse_name(request: Request) -> str:
 
 async def read_namespace(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a child namespace."""
-    record = engine.descendants.get_child(_parse_name(request))
+    record = engine.descendants.get_child(parse_name(request))
     return None if record is None else Response(data=_describe_namespace(engine, record))
 
 
@@ -65,7 +66,7 @@ async def write_namespace(engine: "SystemEngine", request: Request) -> Response:
 
 async def patch_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Merge into a child's metadata. A null value deletes its key, and null metadata deletes all keys."""
-    name, descendants = _parse_name(request), engine.descendants
+    name, descendants = parse_name(request), engine.descendants
     is_cleared = request.data.get("custom_metadata", {}) is None
 
     def merge(record: NamespaceRecord) -> NamespaceRecord:
@@ -91,12 +92,16 @@ def _validate_metadata(metadata: dict[str, Any]) -> dict[str, str]:
 
 
 async def delete_namespace(engine: "SystemEngine", request: Request) -> Response:
-    """Start deleting a child namespace with all its data, and revoke its leases."""
-    name, force = _parse_name(request), request.get("force", False)
+    """Start revoking the leases of a child namespace, after which it moves to the trash."""
+    name, force = parse_name(request), request.get("force", False)
     depth = _require_granting_depth(engine, request, needs_sudo=force)
-    if not await engine.descendants.delete(name, depth, force=force):
+    window_seconds = await engine.descendants.delete(name, depth, force=force)
+    if window_seconds is None:
         return Response(warnings=["requested namespace does not exist"])
-    return Response(data={"status": "in-progress"})
+    warning = describe_deletion(
+        "the namespace", window_seconds, restore_command="namespace restore", erase_path="namespaces/NAME"
+    )
+    return Response(data={"status": "in-progress"}, warnings=[warning])
 
 
 async def list_children(engine: "SystemEngine", request: Request) -> Response | None:

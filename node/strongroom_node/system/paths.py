@@ -49,12 +49,16 @@ from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
 from strongroom_node.system.events import subscribe as events
 from strongroom_node.system.events import watch, webhooks
-from strongroom_node.system.kv_tools import imports, move, search, shares, trash, undo, undo_snapshot
+from strongroom_node.system.kv_tools import imports, move, search, shares, undo, undo_snapshot
 from strongroom_node.system.mounts import auth, login_diagnosis, plugin_pins, plugin_reload, plugins
 from strongroom_node.system.mounts import engines as mounts
 from strongroom_node.system.policy_tools import explain, policy_tests, replay, who
 from strongroom_node.system.seal import ceremonies, keys
 from strongroom_node.system.seal import change as seal_change
+from strongroom_node.system.trash import mounts as trash_mounts
+from strongroom_node.system.trash import namespaces as trash_namespaces
+from strongroom_node.system.trash import secrets as trash_secrets
+from strongroom_node.system.trash import window as trash_window
 from strongroom_node.system.usage import busiest as usage_busiest
 from strongroom_node.system.usage import lease_owners, namespace_limits
 from strongroom_node.system.usage import reports as usage_reports
@@ -81,7 +85,10 @@ PATHS: tuple[Path, ...] = (
     *search.PATHS,
     *imports.PATHS,
     *move.PATHS,
-    *trash.PATHS,
+    *trash_window.PATHS,
+    *trash_secrets.PATHS,
+    *trash_mounts.PATHS,
+    *trash_namespaces.PATHS,
     *undo.PATHS,
     *undo_snapshot.PATHS,
     *sync.PATHS,
@@ -134,7 +141,10 @@ TENANT_PATHS: tuple[Path, ...] = tuple(path for path in PATHS if path.in_namespa
 
 
 async def _run_periodic_work(engine: SystemEngine) -> float:
-    next_time = await trash.erase_expired_mounts(engine)
+    components = engine.components
+    next_time = await components.mounts.trash.erase_expired(components.now())
+    if components.namespace.is_root:  # for the whole tree, because the parent of a deleted namespace may be deleted too
+        await engine.core.namespaces.trash.erase_expired(components.now())
     await external_keys.probe_configs(engine)
     return next_time
 

@@ -552,9 +552,10 @@ async def test_write_fails_if_its_mount_is_upgraded_or_disabled_during_the_reque
     assert view.walk() == ["unversioned/data/a"]
     with pytest.raises(errors.BadRequest, match="kv/ was modified concurrently"):
         await write_during("update", "sys/mounts/kv/tune", options={"version": "2"})
+    keys_before = view.walk()
     with pytest.raises(errors.NotFound, match="no handler for route"):
         await write_during("delete", "sys/mounts/kv")
-    assert view.walk() == []
+    assert view.walk() == keys_before
 
 
 @pytest.mark.integration

@@ -30,7 +30,7 @@ async def test_role_id_is_in_no_written_or_deleted_key(identity, monkeypatch):
     assert identity.get_entity_by_alias(APPROLE.accessor, "Role-ID").id == entity_id
     (stored_name,) = identity.view.walk(INDEX)
     assert identity.get_entity_by_alias(APPROLE.accessor, stored_name) is None
-    await identity.delete_mount_aliases(APPROLE.accessor)
+    await identity.delete_mount_aliases(APPROLE)
     assert identity.get_entity(entity_id).aliases == ()
     assert written_keys
     assert b"role-id" not in b"".join(written_keys)

@@ -254,7 +254,7 @@ async def test_deleting_a_mount_deletes_its_aliases(identity):
     for number in range(3):
         await identity.ensure_entity(USERPASS, f"user{number}")
     ldap_entity = await identity.ensure_entity(LDAP, "ann")
-    await identity.delete_mount_aliases(USERPASS.accessor)
+    await identity.delete_mount_aliases(USERPASS)
     assert identity.get_entity_by_alias(USERPASS.accessor, "ann") is None
     assert identity.get_entity(userpass_entity).aliases == ()
     assert identity.get_entity_by_alias(LDAP.accessor, "ann").id == ldap_entity

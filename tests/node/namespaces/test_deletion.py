@@ -1,4 +1,4 @@
-"""Deleting a namespace leaves no account and no key, and resumes wherever it was interrupted."""
+"""Without an undo window, deleting a namespace leaves no account and no key, and resumes after an interruption."""
 
 import asyncio
 
@@ -14,6 +14,11 @@ from strongroom_node.sdk.errors import NotFound, PermissionDenied
 @pytest.fixture(autouse=True)
 def _no_waiting(monkeypatch):
     monkeypatch.setattr(descendants, "DELETION_WAIT_SECONDS", 0)
+
+
+@pytest.fixture
+def config():
+    return {"undo_window": 0}
 
 
 async def fill(node) -> str:

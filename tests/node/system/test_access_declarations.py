@@ -24,7 +24,7 @@ ANY_TOKEN = """
     control-group/deny:update control-group/pending:read
     mfa/webauthn/passkeys:read mfa/webauthn/remove:update mfa/webauthn/rename:update
     explain:update internal/ui/mounts/{path+}:read internal/ui/namespaces:read search:update watch:update
-    wrapping/share:read,update wrapping/share/withdraw:update
+    wrapping/share:read,update wrapping/share/withdraw:update trash:read trash/secrets/{path+}:delete
 """
 SUDO = """
     audit-find:update audit/{path+}:update,delete audit:read auth/{path+}/tune:read,update
@@ -51,6 +51,7 @@ SUDO = """
     takeover/try/{mount+}:update
     takeover/activate:update events/webhooks:list events/webhooks/{name}:read,update,delete
     events/webhooks/{name}/rotate-secret:update events/webhooks/{name}/status:read events/webhooks/{name}/test:update
+    trash/auth/{path+}:update,delete trash/namespaces/{path+}:update,delete
     trash/mounts/{path+}:update,delete undo/snapshot:update usage/callers:read usage/counters:delete usage/denials:read
     usage/growth:read usage/paths:read usage/requests:read usage/stale:read who:update
 """

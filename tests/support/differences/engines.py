@@ -29,6 +29,16 @@ def prepare_kv_number(source, number):
     return observe
 
 
+@probe(engines.TRASH, cases=("mounts", "auth"))
+def prepare_trash(_source, table):
+    def observe(server):
+        server.post(f"sys/{table}/trashed", type="kv" if table == "mounts" else "userpass")
+        server.delete(f"sys/{table}/trashed")
+        return "Restorable" if server.status("POST", f"sys/trash/{table}/trashed", dry_run=True) == 200 else "Erased"
+
+    return observe
+
+
 @probe(engines.CONVERGENT_NONCE, "convergent/keys/a")
 def prepare_convergent_nonce(source):
     source.post("sys/mounts/convergent", type="transit")

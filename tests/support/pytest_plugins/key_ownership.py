@@ -29,7 +29,11 @@ OWNERS = (
         shared=("mfa/login/", "mfa/secret/", "mfa/tries/", "mfa/invitation/"),
         reason="only the caller's own factors",
     ),
-    Owner(r"sys/drill", shared=("core/drill", "core/mounts/", "logical/"), reason="only the drill's own mount"),
+    Owner(
+        r"sys/drill",
+        shared=("core/drill", "core/mounts/", "core/trash/", "logical/"),
+        reason="only the drill's own mount",
+    ),
     Owner(r"sys/roll-lock", ("core/raft/roll-lock",)),
     Owner(r"sys/drill/recovery.*", ("core/raft/drill-markers", "core/drill-recovery")),
     Owner(r"sys/events/recording"),
@@ -56,7 +60,7 @@ OWNERS = (
         reason="only the caller's own wrapping token",
     ),
     Owner(
-        r"identity/scim/v2/\.search|sys/(activation-flags/.+|import/check-policy/.+|policies/test|storage/raft/snapshot-verify)"
+        r"identity/scim/v2/\.search|sys/(activation-flags/.+|import/check-policy/.+|policies/test|trash|storage/raft/snapshot-verify)"
     ),
 )
 

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from strongroom_client.request import WARNING_HEADER, clean_path
-from strongroom_client.response import ResponseEnvelope
+from strongroom_client.response import Response, ResponseEnvelope
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
@@ -11,7 +11,13 @@ from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.formats.table import format_table
-from strongroom_node.cli.output import print_secret, print_value, print_warnings, report_no_value
+from strongroom_node.cli.output import (
+    print_response_warnings,
+    print_secret,
+    print_value,
+    print_warnings,
+    report_no_value,
+)
 
 FORCE: Final = Flag("force", "Allow a write without key=value data.", kind="bool", aliases=("f",))
 DETAILED: Final = Flag("detailed", "Show each key's details, if the path returns key_info.", kind="bool")
@@ -85,15 +91,15 @@ def _delete_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = _parse_fields(context, path)
     response = context.call(f"Error deleting {path}", "DELETE", path, query=build_query(data))
-    return print_delete_response(context, response.envelope(), path)
+    return print_delete_response(context, response, path)
 
 
-def print_delete_response(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
+def print_delete_response(context: Context, response: Response, path: str) -> int:
     """Print the response to a delete, or a success message if it has no content."""
+    secret = response.envelope()
     if secret is not None and (secret.data or secret.auth or secret.wrap_info):
         return print_secret(context, secret)
-    if secret is not None:
-        print_warnings(context, secret.warnings)
+    print_response_warnings(context, response)
     if context.format == "table":
         context.streams.print_line(f"Success! Data deleted (if it existed) at: {path}")
     return OK

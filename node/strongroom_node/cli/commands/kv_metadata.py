@@ -96,7 +96,7 @@ def _patch_metadata(context: Context) -> int:
 
 def _delete_metadata(context: Context) -> int:
     path = _resolve_versioned_path(context).build_v2_path("metadata")
-    return print_delete_response(context, context.call(f"Error deleting {path}", "DELETE", path).envelope(), path)
+    return print_delete_response(context, context.call(f"Error deleting {path}", "DELETE", path), path)
 
 
 GET: Final = Command(
@@ -139,7 +139,8 @@ PATCH: Final = Command(
 )
 DELETE: Final = Command(
     "[options] PATH",
-    """Deletes a key with all its versions and its metadata.
+    """Deletes a key with all its versions and its metadata. Within the server's undo_window,
+"kv undo" restores it, and "delete sys/trash/secrets/MOUNT/NAME" erases it permanently.
 
     $ vault kv metadata delete -mount=secret app""",
     _delete_metadata,

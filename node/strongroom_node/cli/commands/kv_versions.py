@@ -36,7 +36,7 @@ def _delete_versions(context: Context) -> int:
     else:
         path = kv.build_v2_path("data") if kv.version == 2 else kv.v1_path
         response = context.call(f"Error deleting {path}", "DELETE", path)
-    return print_delete_response(context, response.envelope(), path)
+    return print_delete_response(context, response, path)
 
 
 def _undelete_versions(context: Context) -> int:
@@ -103,6 +103,7 @@ def _enable_versioning(context: Context) -> int:
 DELETE: Final = Command(
     "[options] PATH",
     """Deletes the latest version of a key, or the specified versions. "kv undelete" restores them.
+In KV version 1, which has no versions, the deletion is permanent.
 
     $ vault kv delete -mount=secret app
     $ vault kv delete -mount=secret -versions=1,2 app""",

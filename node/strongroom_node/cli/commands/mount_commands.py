@@ -64,7 +64,9 @@ class MountKind(NamedTuple):
     def disable(self, context: Context) -> int:
         """Run `disable`."""
         path = context.arguments[0].strip("/") + "/"
-        context.call(f"Error disabling {self.noun} at {path}", "DELETE", f"{self.api_path}/{path}")
+        print_response_warnings(
+            context, context.call(f"Error disabling {self.noun} at {path}", "DELETE", f"{self.api_path}/{path}")
+        )
         context.streams.print_line(f"Success! Disabled the {self.noun} (if it existed) at: {path}")
         return OK
 

@@ -45,7 +45,7 @@ def _enter_namespace(context: Context, path: str) -> Context:
     return context._replace(flags=context.flags.override("namespace", namespace))
 
 
-def _enter_parent_namespace(context: Context) -> tuple[Context, str]:
+def enter_parent_namespace(context: Context) -> tuple[Context, str]:
     """Split the namespace path in the argument: return a context for its parent, and its last segment."""
     parent, _, name = clean_path(context.arguments[0]).rpartition("/")
     if not name:
@@ -54,7 +54,7 @@ def _enter_parent_namespace(context: Context) -> tuple[Context, str]:
 
 
 def _create_namespace(context: Context) -> int:
-    context, name = _enter_parent_namespace(context)
+    context, name = enter_parent_namespace(context)
     body = {"custom_metadata": context.flags.get_pairs("custom-metadata")}
     response = context.call("Error creating namespace", "PUT", f"sys/namespaces/{name}", body)
     secret = response.envelope()
@@ -64,7 +64,7 @@ def _create_namespace(context: Context) -> int:
 
 
 def _patch_namespace(context: Context) -> int:
-    context, name = _enter_parent_namespace(context)
+    context, name = enter_parent_namespace(context)
     metadata: dict[str, str | None] = {**context.flags.get_pairs("custom-metadata")}
     metadata.update(dict.fromkeys(context.flags.get_list("remove-custom-metadata")))
     response = context.call(
@@ -75,13 +75,15 @@ def _patch_namespace(context: Context) -> int:
 
 def _delete_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0]) + "/"
-    context, name = _enter_parent_namespace(context)
+    context, name = enter_parent_namespace(context)
     query: Query = {"force": "true"} if context.flags.get_bool("force") else {}
     url = f"sys/namespaces/{name}/"
     secret = context.call("Error deleting namespace", "DELETE", url, query=query, not_found_ok=True).envelope()
     if secret is not None and secret.warnings:
         print_warnings(context, secret.warnings)
-    elif secret is not None and secret.data and (deletion_status := _describe_pending_deletion(context, url)):
+        if not secret.data:  # it does not exist
+            return OK
+    if secret is not None and secret.data and (deletion_status := _describe_pending_deletion(context, url)):
         context.streams.print_line(f"Deletion of the namespace {path} has started, and continues{deletion_status}.")
     else:
         context.streams.print_line(f"Success! Namespace deleted at: {path}")
@@ -139,7 +141,7 @@ def _format_usage(usage: dict[str, int], key: str) -> str:
 
 
 def _set_limits(context: Context) -> int:
-    context, name = _enter_parent_namespace(context)
+    context, name = enter_parent_namespace(context)
     url = f"sys/quotas/namespace/{name}"
     limits = {
         flag.name.replace("-", "_"): _parse_limit(flag.name, text)
@@ -162,7 +164,7 @@ def _parse_limit(name: str, text: str) -> int:
 
 
 def _lookup_namespace(context: Context) -> int:
-    context, name = _enter_parent_namespace(context)
+    context, name = enter_parent_namespace(context)
     secret = context.call("Error looking up namespace", "GET", f"sys/namespaces/{name}", not_found_ok=True).envelope()
     if secret is None or secret.data is None:
         raise CommandFailed("Namespace not found")
@@ -206,7 +208,8 @@ PATCH: Final = CREATE._replace(
 )
 DELETE: Final = Command(
     "[options] PATH",
-    "Deletes a namespace that has no children, with all its data, and revokes its leases. This cannot be undone.",
+    """Deletes a namespace that has no children, and revokes its tokens and leases. Within the server's
+undo_window, "namespace restore" restores it, and "delete sys/trash/namespaces/NAME" erases it permanently.""",
     _delete_namespace,
     flags=(Flag("force", "Abandon the leases that cannot be revoked. Needs sudo.", kind="bool"),),
     arguments_min=1,

@@ -25,8 +25,8 @@ ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
     enable_help="""Mounts a secrets engine.
 
     $ vault secrets enable -version=2 -path=secret kv""",
-    disable_help="""Unmounts a secrets engine, revokes its leases and deletes all its data.
-If the server has an undo_window, "secrets restore" can restore it within that window.
+    disable_help="""Unmounts a secrets engine and revokes its leases. Within the server's undo_window,
+"secrets restore" restores it, and "delete sys/trash/mounts/PATH" erases it permanently.
 
     $ vault secrets disable secret/""",
     tune_help="""Changes the settings of a mounted secrets engine.

@@ -1,4 +1,4 @@
-"""The trash, which keeps a disabled secrets engine restorable until its `undo_window` has passed.
+"""The trash, which keeps a disabled mount restorable until its `undo_window` has passed.
 
 An entry at `core/trash/<accessor>` holds the mount. Its data stays in place, where no route can reach it.
 """
@@ -58,10 +58,11 @@ class MountTrash:
 
     async def erase(self, entry: TrashedMount) -> None:
         """Erase an entry and its data. Mark it as expired first, so that a half-erased mount is never restored."""
-        with self._view.transaction() as tx:
-            self.delete_if_unchanged(tx, entry)
-            self.put(tx, msgspec.structs.replace(entry, expires_at=0.0))
-        await tx.commit()
+        if entry.expires_at:
+            with self._view.transaction() as tx:
+                self.delete_if_unchanged(tx, entry)
+                self.put(tx, msgspec.structs.replace(entry, expires_at=0.0))
+            await tx.commit()
         await erase_mount_data(self._open_view(entry.mount.storage_prefix))
         with self._view.transaction() as tx:
             tx.delete(entry.mount.accessor)

@@ -25,10 +25,11 @@ from strongroom_node.engines.kv.trash import remove_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map, Unsupported
+from strongroom_node.sdk.internal._trash import describe_deletion
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response, build_warning_response, listing
 
 _CAS_OVERRIDDEN_WARNING: Final = (
     '"cas_required" set to false, but is mandated by backend config. This value will be ignored.'
@@ -106,6 +107,8 @@ async def rebuild_response(engine: KVEngine, request: Request) -> Response | Non
     Raises NotFound if the storage keys that were written do not match this request.
     """
     await rebuild_empty_response(engine, request)  # called only for its check of the written keys
+    if request.operation is Operation.DELETE:
+        return _build_delete_response(engine)
     return _build_write_response(_parse_changes(request), engine.get_config().cas_required)
 
 
@@ -139,7 +142,16 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
         if secret is not None:
             remove_secret(engine, tx, path, secret)
     await tx.commit()
-    return None
+    return _build_delete_response(engine)
+
+
+def _build_delete_response(engine: KVEngine) -> Response:
+    """Return a warning that does not reveal whether the secret existed."""
+    window_seconds = engine.system.undo_window()
+    subject = "the secret, if it existed,"
+    return build_warning_response(
+        describe_deletion(subject, window_seconds, restore_command="kv undo", erase_path="secrets/MOUNT/NAME")
+    )
 
 
 async def list_keys(engine: KVEngine, request: Request) -> Response | None:

@@ -5,7 +5,8 @@ path leads to it.
 """
 
 import math
-from collections.abc import Iterator
+from collections import deque
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
@@ -70,20 +71,30 @@ def iter_trash(engine: KVEngine) -> Iterator[tuple[str, TrashedSecret]]:
 async def purge_expired(engine: KVEngine) -> float:
     """Erase the expired entries with their data. Return the next expiry in Unix seconds, or infinity."""
     while names := engine.view.walk(TRASH, limit=LIST_PAGE_SIZE):
-        now, key_count = engine.now(), 0
+        now = engine.now()
         if _parse_expiry(names[0]) > now:
             return _parse_expiry(names[0]) / MICROSECONDS
-        with engine.view.transaction() as tx:
-            for name in names:
-                if _parse_expiry(name) > now or key_count >= PURGE_KEYS_MAX:
-                    break
-                packed = tx.get(TRASH + name)  # None if a restore is in flight
-                keys = [TRASH + name, *([] if packed is None else list_data_keys(decode_trashed(packed).secret))]
-                for key in keys:
-                    tx.delete(key)
-                key_count += len(keys)
-        await tx.commit()
+        await erase_entries(engine, [TRASH + name for name in names if _parse_expiry(name) <= now])
     return math.inf
+
+
+async def erase_entries(engine: KVEngine, keys: Iterable[str]) -> int:
+    """Erase the entries at these storage keys with their data, and return how many of them existed."""
+    remaining_keys = deque(keys)
+    erased_count = 0
+    while remaining_keys:
+        key_count = 0
+        with engine.view.transaction() as tx:
+            while remaining_keys and key_count < PURGE_KEYS_MAX:
+                key = remaining_keys.popleft()
+                packed = tx.get(key)  # None if a restore is in flight
+                data_keys = [] if packed is None else list_data_keys(decode_trashed(packed).secret)
+                for each in (key, *data_keys):
+                    tx.delete(each)
+                key_count += 1 + len(data_keys)
+                erased_count += packed is not None
+        await tx.commit()
+    return erased_count
 
 
 def _parse_expiry(name: str) -> int:

@@ -36,6 +36,31 @@ LEASES_IRREVOCABLE: Final = ProblemType(
     causes=("connection_down",),
 )
 
+_UNFINISHED_REMOVAL_SECONDS: Final = 30.0
+"""A removal that revokes many leases takes some seconds, and is no problem."""
+
+MOUNT_TAINTED: Final = ProblemType(
+    "mount_tainted",
+    "warning",
+    "The mount serves no requests, because disabling, moving or restoring it has not finished",
+    'If no command is still running, run "strongroom secrets disable PATH" (needs delete on sys/mounts/PATH) or'
+    ' "strongroom auth disable PATH" (needs delete and sudo on sys/auth/PATH). To keep the mount, move it instead.',
+    Alert("StrongroomMountTainted", "the mount {{ $labels.mount }} serves no requests", duration="10m"),
+    delay_seconds=_UNFINISHED_REMOVAL_SECONDS,
+    causes=("connection_down",),
+)
+
+NAMESPACE_TAINTED: Final = ProblemType(
+    "namespace_tainted",
+    "warning",
+    "The deletion of the namespace has not finished, so the credentials of its leases may still work",
+    "Restore the external system that rejects the revocations; the deletion then continues. To abandon the leases"
+    ' instead, run "strongroom namespace delete -force NAME" (needs delete and sudo on sys/namespaces/NAME/).',
+    Alert("StrongroomNamespaceTainted", "the deletion of the namespace {{ $labels.mount }} is stuck", duration="10m"),
+    delay_seconds=_UNFINISHED_REMOVAL_SECONDS,
+    causes=("connection_down",),
+)
+
 WEBHOOK_FAILING: Final = ProblemType(
     "webhook_failing",
     "warning",

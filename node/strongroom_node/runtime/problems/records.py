@@ -1,4 +1,4 @@
-"""Scan all namespaces for expiring issuers and certificates, irrevocable leases, and failures of secret sync and SCIM.
+"""Scan all namespaces for expiring certificates, irrevocable leases, unfinished removals, and failing sync and SCIM.
 
 The scan runs on the active node, only after a write, and opens no namespace that has no SCIM client. A record that a
 write would reject is rarely new, so only the hourly scan looks for those in a namespace that had none.
@@ -135,7 +135,13 @@ class NamespaceScan:
                 write_count = tree.ledger.get(namespace_id).writes
                 if (result := previous.get(namespace_id)) is not None and result.write_count == write_count:
                     results[namespace_id] = result
-                elif (record := tree.store.get(namespace_id)) is not None and not record.tainted:
+                elif (record := tree.store.get(namespace_id)) is None:
+                    continue
+                elif record.tainted:
+                    detail = f"leases left: {tree.ledger.get(namespace_id).usage.leases}"
+                    problem = external.NAMESPACE_TAINTED.report(detail, mount=record.path, is_tenant=True)
+                    results[namespace_id] = _NamespaceResult(write_count, is_tenant=True, problems=[problem])
+                else:
                     results[namespace_id] = await self._scan_namespace(namespace_id, record.path, write_count, result)
         self._results = results
         self._nonempty_results = [each for each in results.values() if each.issuers or each.renewals or each.problems]
@@ -150,6 +156,8 @@ class NamespaceScan:
             scope = self._core.namespaces.store.create_scope(namespace_id)
             root_table = self._core.components.mounts
             table = MountTable(scope, root_table.default_limits) if path else root_table
+            tainted_paths = [path + mount.path for mount in table.all().values() if mount.tainted]
+            result.problems += [external.MOUNT_TAINTED.report(mount=each) for each in tainted_paths]
             await self._add_issuers(scope, table, path, result)
             if not self._core.replication.store.state.is_secondary:  # the rest is the primary's work
                 async for mount in iter_time_sliced(_list_mounts(table, public_certificates.MOUNT_TYPE), cost=10):

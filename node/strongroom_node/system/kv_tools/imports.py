@@ -154,6 +154,11 @@ async def import_auth_method(engine: "SystemEngine", request: Request) -> None:
         raise BadRequest("accessor must look like auth_userpass_1a2b3c4d")
     if components.mounts.get_by_accessor(accessor) is not None:
         raise BadRequest(f"the accessor {accessor} is already in use")
+    if components.mounts.trash.contains(accessor):
+        raise BadRequest(
+            f'the accessor {accessor} belongs to an auth method in the trash: restore it with "strongroom auth '
+            'restore", or erase it with "strongroom delete sys/trash/auth/PATH"'
+        )
     await engine.mount_manager.enable(msgspec.structs.replace(mount, accessor=accessor))
 
 

@@ -347,7 +347,7 @@ class FolderUndo:
             and not self.snapshot_records.time
             and (not window or self._time < kv_engine.now() - window)
         ):
-            cause = "the time is before the undo_window" if window else "undo_window is not set"
+            cause = "the time is before the undo_window" if window else "undo_window is 0"
             warnings.append(f"{cause}, so {_NO_TRASH_WARNING}")
         return warnings
 

@@ -8,7 +8,7 @@ from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response
-from strongroom_node.system.mounts.engines import declare_auth_tune
+from strongroom_node.system.mounts.engines import declare_auth_tune, move_to_trash
 from strongroom_node.system.mounts.entries import (
     ENABLE_FIELDS,
     build_ignored_settings_response,
@@ -54,14 +54,13 @@ async def enable_method(engine: "SystemEngine", request: Request) -> Response | 
     return build_ignored_settings_response(engine.components, mount, request.fields)
 
 
-async def disable_method(engine: "SystemEngine", request: Request) -> None:
-    """Revoke the tokens that an auth method issued, delete its data and unmount it."""
+async def disable_method(engine: "SystemEngine", request: Request) -> Response | None:
+    """Revoke the tokens that an auth method issued, and move it to the trash."""
     path = request.get("path") + "/"
     if path == "token/":
         raise BadRequest("token credential backend cannot be disabled")
     mount = engine.components.mounts.get("auth/" + path)
-    if mount is not None:
-        await engine.mount_manager.disable(mount)
+    return None if mount is None else await move_to_trash(engine, mount)
 
 
 PATHS = allow_in_namespaces(

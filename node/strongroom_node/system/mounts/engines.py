@@ -10,9 +10,10 @@ from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import MountPath, Text
+from strongroom_node.sdk.internal._trash import describe_deletion
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_top_level_response
+from strongroom_node.sdk.response import Response, build_top_level_response, build_warning_response
 from strongroom_node.system.mounts.entries import (
     ENABLE_FIELDS,
     TUNE_FIELDS,
@@ -59,8 +60,8 @@ async def enable_mount(engine: "SystemEngine", request: Request) -> Response | N
     return build_ignored_settings_response(engine.components, mount, request.fields)
 
 
-async def disable_mount(engine: "SystemEngine", request: Request) -> None:
-    """Revoke a mount's leases and unmount it. Its data is deleted, or moved to the trash."""
+async def disable_mount(engine: "SystemEngine", request: Request) -> Response | None:
+    """Revoke a mount's leases and move it to the trash."""
     path = request.get("path") + "/"
     if path in PROTECTED_PATHS:
         raise BadRequest(f'cannot unmount "{path}"')
@@ -68,8 +69,17 @@ async def disable_mount(engine: "SystemEngine", request: Request) -> None:
     if mount is not None and mount.is_auth:
         # Auth methods are disabled through sys/auth, which requires sudo and protects the token store.
         raise BadRequest(f'cannot unmount "{path}"')
-    if mount is not None:
-        await engine.mount_manager.disable(mount, engine.components.config.undo_window)
+    return None if mount is None else await move_to_trash(engine, mount)
+
+
+async def move_to_trash(engine: "SystemEngine", mount: Mount) -> Response:
+    """Disable a secrets engine or an auth method, and return a warning that says whether that can be undone."""
+    window_seconds = engine.components.config.undo_window
+    await engine.mount_manager.disable(mount, window_seconds)
+    command, table = ("auth", "auth") if mount.is_auth else ("secrets", "mounts")
+    return build_warning_response(
+        describe_deletion("the mount", window_seconds, restore_command=f"{command} restore", erase_path=f"{table}/PATH")
+    )
 
 
 async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Request) -> Mount:

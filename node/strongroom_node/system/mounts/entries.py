@@ -106,6 +106,8 @@ def describe_mount(components: Components, mount: Mount) -> dict[str, Any]:
         "type": mount.legacy_type or mount.type,
         "uuid": mount.uuid,
     }
+    if mount.tainted:
+        entry["tainted"] = True
     if mount.is_external:
         entry["running_plugin_version"] = ""
         with suppress(BadRequest):  # its plugin is not in the catalog

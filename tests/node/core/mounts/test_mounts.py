@@ -6,9 +6,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from structlog.testing import capture_logs
 
-from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.core.mounts.table import normalize_mount_path
 from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.sdk import errors
@@ -156,7 +154,7 @@ async def test_concurrent_tune_does_not_revive_a_disabled_mount(node):
         node.request("update", "sys/mounts/one/tune", description="d"),
         return_exceptions=True,
     )
-    assert disable_result is None
+    assert disable_result.raw.status == 204
     assert "one/" not in node.core.components.mounts.all()
 
 
@@ -191,20 +189,6 @@ async def test_disabling_an_auth_method_deletes_its_lockouts(node):
     assert (await node.request("read", "sys/locked-users")).data["total"] == 1
     await node.request("delete", "sys/auth/up")
     assert (await node.request("read", "sys/locked-users")).data["total"] == 0
-
-
-async def test_tainted_mount_is_logged_at_unseal_and_can_be_disabled(node):
-    await node.request("update", "sys/mounts/one", type="kv")
-    before = node.core.components.mounts.all()["one/"]
-    await node.core.components.mounts.replace(before, msgspec.structs.replace(before, tainted=True))
-    await node.core.seal_manager.seal()
-    with capture_logs() as logged:
-        await node.core.seal_manager.unseal(UnsealBody(key=node.share))
-    warnings = [line for line in logged if line["log_level"] == "warning"]
-    assert [(line["path"], line["advice"]) for line in warnings] == [("one/", "disable or move it again")]
-    assert isinstance(await node.expect_error("read", "one/k"), errors.NotFound)
-    await node.request("delete", "sys/mounts/one")
-    assert "one/" not in node.core.components.mounts.all()
 
 
 @pytest.mark.parametrize("path", ["a/..", "a/./b", "a/ b", "a/+/b", "a*", "a\nb", "a" * 201], ids=lambda path: path[:5])

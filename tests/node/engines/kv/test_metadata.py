@@ -143,7 +143,7 @@ async def test_removing_the_metadata_removes_all_data(v2):
         await put(v2, "a")
     await v2.request("delete", "metadata/a")
     assert v2.view.walk("") == []
-    assert await v2.request("delete", "metadata/never") is None
+    assert (await v2.request("delete", "metadata/never")).raw.status == 204
     assert await v2.request("delete", "metadata/") is None
 
 

@@ -25,7 +25,7 @@ HIDDEN = "hidden-name"
 
 
 def start_cluster(folder, **options):
-    extra = f'audit_file_dirs = ["{folder}"]\nundo_window = "72h"\n'
+    extra = f'audit_file_dirs = ["{folder}"]\n'
     return running_cluster(folder, extra=extra, **options)
 
 
@@ -207,6 +207,42 @@ def test_restore_prints_its_plan_and_applies_it_only_with_the_yes_flag(cluster, 
     for flags, code, status in (((), 2, 404), (("-yes",), 0, 200)):
         assert strongroom("secrets", "restore", "-to=new", *flags, "old/")[0] == code
         assert [node.request("GET", "new/db", token=cluster.token).status for node in cluster] == [status] * 2
+
+
+@pytest.mark.parametrize(
+    ("create", "delete", "group", "name", "trash_path"),
+    [
+        ("secrets enable -path=gone kv", "secrets disable gone", "secrets", "gone", "sys/trash/mounts/gone"),
+        ("auth enable -path=gone userpass", "auth disable gone", "auth", "gone", "sys/trash/auth/gone"),
+        ("namespace create ex", "namespace delete ex", "namespace", "ex", "sys/trash/namespaces/ex"),
+    ],
+)
+def test_deletion_names_the_commands_that_restore_and_erase_it(strongroom, create, delete, group, name, trash_path):
+    assert strongroom(*create.split())[0] == 0
+    code, text = strongroom(*delete.split())
+    assert (code, "Success!" in text, f'"strongroom {group} restore"' in " ".join(text.split())) == (0, True, True)
+    assert f"\n{name}/ " in strongroom(group, "restore")[1]
+    assert [strongroom(group, "restore", *flags, name)[0] for flags in ((), ("-yes",), ("-yes",))] == [2, 0, 2]
+    assert [strongroom(*words)[0] for words in (delete.split(), ("delete", trash_path))] == [0, 0]
+    assert f"\n{name}/ " not in strongroom(group, "restore")[1]
+
+
+def test_nested_namespace_is_restored_by_its_path(strongroom):
+    for words in ("create up", "create up/down", "delete up/down", "delete up"):
+        assert strongroom("namespace", *words.split())[0] == 0
+    assert "deleted children" in strongroom("namespace", "restore", "-yes", "up")[1]
+    assert strongroom("namespace", "restore", "-yes", "up/down")[0] == 0
+    assert strongroom("namespace", "lookup", "up/down")[0] == 0
+
+
+def test_metadata_delete_warns_of_the_trash_and_an_erasure_is_audited_for_each_secret(cluster, strongroom):
+    put(cluster, "leaked/a", "leaked/b")
+    for words in ("kv metadata delete secret/leaked/a", "delete secret/metadata/leaked/b"):
+        assert "stays in the trash" in strongroom(*words.split())[1]
+    assert strongroom("delete", "sys/trash/secrets/secret/leaked/", "recursive=true")[0] == 0
+    assert strongroom("delete", "sys/trash/secrets/secret/leaked/a")[0] == 2
+    audit_log = cluster.folder / "audit.log"
+    cluster.wait(lambda: "secret/destroy/leaked/b" in audit_log.read_text(), "the erasure is audited")
 
 
 # --- atomicity under load and failover

@@ -296,15 +296,13 @@ async def test_undo_target_must_be_an_rfc_3339_timestamp_in_the_past(node, mista
     assert (await reject(node, BadRequest, to)).startswith('"to" must be')
 
 
-async def test_undo_reports_that_undo_window_is_not_set():
-    async with running_node() as node:
+async def test_undo_reports_that_undo_window_is_zero():
+    async with running_node(undo_window=0) as node:
         await put(node, "secret/team/db", 1)
         before = mark(node)
-        assert (
-            "undo_window is not set" in (await node.request("update", "sys/undo", path="secret", to=before)).warnings[0]
-        )
+        assert "undo_window is 0" in (await node.request("update", "sys/undo", path="secret", to=before)).warnings[0]
         await node.request("delete", "secret/metadata/team/db")
-        assert "undo_window is not set" in await reject(node, NotFound, before)
+        assert "undo_window is 0" in await reject(node, NotFound, before)
 
 
 @pytest.mark.parametrize("delay", range(6))

@@ -57,6 +57,12 @@ async def prepare_kv_tools(site):
     await site.write(METADATA, custom_metadata={"owner": "hr"})
     await site.write("sys/mounts/old", type="kv")
     await site.send("delete", "sys/mounts/old")
+    await site.write("sys/auth/old", type="userpass")
+    await site.send("delete", "sys/auth/old")
+    await site.write("sys/namespaces/gone")
+    await site.send("delete", "sys/namespaces/gone")
+    await site.write("kv/data/gone", data={"k": "v"})
+    await site.send("delete", "kv/metadata/gone")
     share = {"path": DATA, "data": {"k": "v"}}
     copy = {"from": "kv/payroll", "to": "kv/copy", "copy": True}
     return [
@@ -66,6 +72,9 @@ async def prepare_kv_tools(site):
         Case("update sys/undo", {"path": "kv/payroll", "to": before}, (DATA,)),
         Case("update sys/move", copy, (DATA, METADATA, "kv/data/copy", "kv/metadata/copy")),
         Case("update sys/trash/mounts/old", {"to": "new"}, ("sys/mounts/new", "sys/remount")),
+        Case("update sys/trash/auth/old", {"to": "back"}, ("sys/auth/back", "sys/remount")),
+        Case("update sys/trash/namespaces/gone", {"to": "back"}, ("sys/namespaces/back", "sys/remount")),
+        Case("delete sys/trash/secrets/kv/gone", {}, ("kv/destroy/gone", "kv/metadata/gone")),
     ]
 
 
@@ -216,7 +225,7 @@ WITHOUT_CASE = {
     "names no object that a path leads to": r"read sys/usage/(callers|requests)",
     "concerns only the caller's own objects": r"read sys/wrapping/share|update sys/explain",
     "concerns only the route's own object": r"read identity/scim/client/.+|(read|delete) sys/sync/destinations/[^/]+/\{name\}",
-    "has only declared equivalents": r"read identity/scim/v2/.+|delete sys/trash/mounts/.+",
+    "has only declared equivalents": r"read identity/scim/v2/.+|delete sys/trash/(mounts|auth|namespaces)/.+",
     "has the handler of aws-sm": r"\w+ sys/sync/destinations/(gcp-sm|azure-kv)/.+",
     "needs a WebSocket: node/events/test_subscription.py": r"read sys/events/subscribe/.+",
     "needs a plugin on hold: node/system/test_takeover.py": r"update sys/takeover/try/.+",

@@ -5,6 +5,7 @@ from typing import Final
 from strongroom_node.handback.context import Handback, HandbackNamespace
 from strongroom_node.handback.layout import Layout
 from strongroom_node.namespaces.store import PREFIX, NamespaceLimits, NamespaceLock, NamespaceRecord
+from strongroom_node.namespaces.trash import ENTRY_PREFIX, TrashedNamespace, decode_entry
 from strongroom_node.sdk.namespace import ROOT_ID, ROOT_NAMESPACE, Namespace
 from strongroom_node.takeover.errors import Obsolete, Omitted
 from strongroom_storage.crypto.entropy import random_base62
@@ -17,6 +18,7 @@ _NAMESPACE: Final = Layout(
 )
 Layout(NamespaceLock, custom="key_hash depth")
 Layout(NamespaceLimits, custom="max_bytes max_leases max_mounts max_namespaces rate")
+NOT_RETURNED: Final = (TrashedNamespace,)
 
 
 def convert_namespaces(handback: Handback) -> None:
@@ -47,4 +49,8 @@ def convert_namespaces(handback: Handback) -> None:
             root.omit(stored.path, item.omission, prefix)
         else:
             root.omit(stored.path, "it was being deleted, and its remaining leases will not be revoked", prefix)
+    for record in root.scan(ENTRY_PREFIX):
+        deleted = decode_entry(record.peek()).record
+        root.report_change(deleted.path, "the deleted namespace can no longer be restored")
+        root.discard(f"{NAMESPACE_PREFIX}{deleted.id}/")
     root.discard(PREFIX)  # indexes and usage

@@ -9,6 +9,7 @@ import pytest
 from support.fakes.public_ca.ca import FakeCA
 from support.fakes.public_ca.mount import NAME, ROLE_FIELDS
 from support.handback.result import hand_back_node
+from support.harness.due_work import run_due_jobs
 
 from strongroom_node.audit.table import DeviceTable, create_device
 from strongroom_node.core.mounts.external import Executable, PluginRegistration
@@ -106,6 +107,21 @@ async def test_lease_in_a_namespace_expires_with_its_token_of_an_ancestor(node, 
     returned = await hand_back_node(node, tmp_path, "openbao")
     (lease,) = (json.loads(value) for key, value in returned.records.items() if "sys/expire/id/ssh/" in key)
     assert datetime.fromisoformat(lease["expire_time"]).timestamp() <= time.time() + 3600
+
+
+@pytest.mark.parametrize("target", ["vault", "openbao"])
+async def test_trash_does_not_return_and_needs_no_consent(node, tmp_path, target):
+    for path, body in (("sys/namespaces/a", {}), ("a/sys/namespaces/c", {}), ("sys/auth/people", {"type": "userpass"})):
+        await node.request("update", path, **body)
+    await node.request("update", "auth/people/users/ann", password="pw")
+    await node.request("update", "auth/people/login/ann", password="pw")
+    for path in ("a/sys/namespaces/c", "sys/namespaces/a", "sys/auth/people"):
+        await node.request("delete", path)
+        await run_due_jobs(node.core.namespaces.scheduler)
+    returned = await hand_back_node(node, tmp_path, target)
+    assert (returned.omitted, "auth/people/" in returned.mounts) == ({}, False)
+    assert returned.changed["a/"] == returned.changed["a/c/"] == "the deleted namespace can no longer be restored"
+    assert not [key for key in returned.records if "namespaces/" in key]
 
 
 async def test_external_ca_mount_is_omitted_with_its_account_order_and_tasks(node, tmp_path):

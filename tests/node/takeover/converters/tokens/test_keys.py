@@ -4,6 +4,7 @@ import json
 from functools import partial
 
 import pytest
+from support.harness.namespaces import run_due_work
 from support.harness.node import START
 from support.takeover.storage import SourceStorage, taken_over
 from support.takeover.tokens import SECOND, build_batch_token, put_token
@@ -53,6 +54,18 @@ async def test_batch_token_is_rejected_unless_the_source_vault_could_have_issued
         assert tenant_tokens.lookup(rejected["suffix added"]) is None
         await node.request("update", "auth/token/revoke-self", parent)
         assert (tokens.lookup(accepted[0]), tenant_tokens.lookup(in_tenant)) == (None, None)
+
+
+async def test_batch_token_of_the_source_does_not_return_with_its_namespace_from_the_trash(tmp_path):
+    storage = SourceStorage()
+    tenant = storage.namespace("tenant")
+    token = build_batch_token(tenant)
+    async with taken_over(storage, tmp_path) as node:
+        await node.request("read", "auth/token/lookup-self", token)
+        await node.request("delete", "sys/namespaces/tenant")
+        await run_due_work(node)
+        await node.request("update", "sys/trash/namespaces/tenant")
+        assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
 
 
 @pytest.mark.parametrize("hold", [False, True])

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 from support.harness.due_work import revoke_all_due
 from support.harness.kv_tools import create_token, dump_folder, get, list_records, put
-from support.harness.node import running_node
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, SystemUnreachable
@@ -17,14 +16,6 @@ WINDOW_SECONDS = 72 * 3600.0
 TRASH = "sys/trash/mounts"
 
 
-@pytest.fixture
-async def node():
-    async with running_node(undo_window=WINDOW_SECONDS) as running:
-        await put(running, "secret/team/db", 1, 2, 3)
-        await put(running, "secret/api", "key")
-        yield running
-
-
 def find_records(node, mount):
     return [key for key in node.core.components.barrier.view("").walk() if mount.uuid in key or mount.accessor in key]
 
@@ -34,16 +25,6 @@ async def disable(node, path="secret"):
     await node.request("delete", f"sys/mounts/{path}")
     node.time += 1
     return mount
-
-
-async def test_without_a_trash_retention_period_mount_and_secret_removals_are_permanent():
-    async with running_node() as node:
-        await put(node, "secret/db", 1, 2)
-        await node.request("delete", "secret/metadata/db")
-        assert list_records(node, "secret/") == []
-        await put(node, "secret/db", 1)
-        assert find_records(node, await disable(node)) == []
-        assert "undo_window is not set" in (await node.expect_error("update", f"{TRASH}/secret")).messages[0]
 
 
 async def test_a_disabled_mount_is_restored_with_its_secrets_and_settings(node):
@@ -159,13 +140,6 @@ async def test_restored_mount_resumes_rotation_although_an_older_node_deleted_it
     await node.request("update", f"{TRASH}/db")
     await revoke_all_due(components.expiration)
     assert (rotated, components.scope.view(mount.storage_prefix).walk()) == (["team/app"], [])
-
-
-async def test_disabled_auth_method_cannot_be_restored(node):
-    await node.request("update", "sys/auth/userpass", type="userpass")
-    mount = node.core.components.mounts.get("auth/userpass/")
-    await node.request("delete", "sys/auth/userpass")
-    assert find_records(node, mount) == []
 
 
 async def test_removed_secret_is_immediately_inaccessible_and_erased_after_the_retention_period(node):

@@ -1,0 +1,72 @@
+"""Every deletion says whether it can be undone, and is erased in the same way."""
+
+import pytest
+from support.harness.kv_tools import create_token
+from support.harness.namespaces import create_namespaces, list_keys, run_due_work
+from support.harness.node import running_node
+
+from strongroom_node.config.schema import ServerConfig
+from strongroom_node.sdk.errors import NotFound, PermissionDenied
+
+KINDS = pytest.mark.parametrize(
+    ("create_path", "body", "delete_path", "trash_path"),
+    [
+        ("secret/data/a", {"data": {"k": "v"}}, "secret/metadata/a", "secrets/secret/a"),
+        ("sys/mounts/a", {"type": "kv"}, "sys/mounts/a", "mounts/a"),
+        ("sys/auth/a", {"type": "userpass"}, "sys/auth/a", "auth/a"),
+        ("sys/namespaces/a", {}, "sys/namespaces/a", "namespaces/a"),
+    ],
+    ids=["secret", "engine", "auth", "namespace"],
+)
+
+
+def list_data_keys(node):
+    return [key for key in list_keys(node) if "changed/" not in key and "counters/" not in key]
+
+
+async def create_team(node):
+    await create_namespaces(node, "team")
+    await node.request("update", "team/sys/mounts/secret", type="kv-v2")
+
+
+def test_default_undo_window_is_72_hours():
+    assert ServerConfig().undo_window == 72 * 3600
+
+
+@KINDS
+@pytest.mark.parametrize("prefix", ["", "team/"])
+async def test_deleted_object_stays_in_the_trash_until_it_is_erased(
+    node, prefix, create_path, body, delete_path, trash_path
+):
+    await create_team(node)
+    keys_before = list_data_keys(node)
+    usage_before = (await node.request("read", "team/sys/usage/namespace")).data
+    await node.request("update", prefix + create_path, "root", body)
+    assert isinstance(await node.expect_error("delete", f"{prefix}sys/trash/{trash_path}"), NotFound)
+    (warning,) = (await node.request("delete", prefix + delete_path)).warnings
+    assert "stays in the trash for 72h" in warning
+    assert f"strongroom delete sys/trash/{trash_path.partition('/')[0]}/" in warning
+    await run_due_work(node)
+    assert list_data_keys(node) != keys_before
+    assert await node.request("delete", f"{prefix}sys/trash/{trash_path}") is None
+    assert list_data_keys(node) == keys_before
+    assert (await node.request("read", "team/sys/usage/namespace")).data == usage_before
+
+
+@KINDS
+async def test_deletion_is_permanent_and_says_so_if_the_undo_window_is_zero(create_path, body, delete_path, trash_path):
+    async with running_node(undo_window=0) as node:
+        await create_team(node)
+        keys_before = list_data_keys(node)
+        await node.request("update", create_path, "root", body)
+        (warning,) = (await node.request("delete", delete_path)).warnings
+        assert "is erased permanently" in warning
+        await run_due_work(node)
+        assert list_data_keys(node) == keys_before
+        assert "undo_window is 0" in (await node.expect_error("delete", f"sys/trash/{trash_path}")).messages[0]
+
+
+async def test_any_token_may_read_the_undo_window(node):
+    token = await create_token(node, {"secret/*": "read"})
+    assert (await node.request("read", "sys/trash", token)).data == {"undo_window": 72 * 3600}
+    assert isinstance(await node.expect_error("read", "sys/trash", ""), PermissionDenied)
