@@ -4,6 +4,8 @@ import { runJob } from "../jobs.js";
 import { h, redraw } from "../render.js";
 import { Button, Field, focus, Notice } from "./basics.js";
 
+export const IRREVERSIBLE = "This cannot be undone.";
+
 let current = null;
 
 /** Open a dialog whose content is `view(close)`. Resolves to the argument of `close`, or undefined if dismissed. */
@@ -38,11 +40,13 @@ export function DialogLayer() {
 }
 
 /**
- * Ask for confirmation, then `run`; an error stays in the dialog. With `name`, the action is irreversible, and the user
- * must type that name. `text` may be a view. Resolves to whether the action succeeded.
- * @param {{title: string, text: any, action: string, name?: string, run: () => unknown, kind?: string}} options
+ * Ask for confirmation, then `run`; an error stays in the dialog. With `name`, the user must type that name, and the
+ * action is irreversible unless the view `outcome` says otherwise. `text` may be a view, and `fields` draws further
+ * inputs. Resolves to whether the action succeeded.
+ * @param {{title: string, text: any, action: string, name?: string, run: () => unknown, kind?: string,
+ *   outcome?: () => any, fields?: () => any}} options
  */
-export async function confirmAction({ title, text, action, name, run, kind = "danger" }) {
+export async function confirmAction({ title, text, action, name, run, kind = "danger", outcome, fields }) {
 	const state = { typed: "", mismatch: "", error: "", isBusy: false };
 	async function submit(close) {
 		state.mismatch = name && state.typed.trim() !== name ? `This is not “${name}”.` : "";
@@ -61,8 +65,9 @@ export async function confirmAction({ title, text, action, name, run, kind = "da
 				"form",
 				{ onsubmit: () => submit(close) },
 				name
-					? Notice("warning", text, " This cannot be undone.")
+					? Notice("warning", text, " ", outcome?.() ?? IRREVERSIBLE)
 					: h("div", { class: "stack tight" }, text instanceof Function ? text() : text),
+				fields?.(),
 				name &&
 					Field({
 						id: "confirm-name",

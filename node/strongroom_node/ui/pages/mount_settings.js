@@ -1,9 +1,9 @@
 // Tune or disable a mount.
 
-import { loadCapabilities, read, remove, send } from "../api.js";
+import { loadCapabilities, read, send } from "../api.js";
 import { catalog, loadDocument, refreshMounts } from "../catalog.js";
 import { Button } from "../components/basics.js";
-import { confirmAction } from "../components/dialog.js";
+import { confirmDeletion, RestoreCommand } from "../components/deletion.js";
 import { createForm } from "../components/form.js";
 import { Empty, Page, Section } from "../components/page.js";
 import { Record } from "../components/record.js";
@@ -105,15 +105,20 @@ export default async function openSettings(page) {
 }
 
 const describeLoss = ({ isAuth }) =>
-	`All of its data is deleted, and all of its ${isAuth ? "tokens" : "leases"} are revoked.`;
+	`Its data becomes inaccessible, and all of its ${isAuth ? "service tokens" : "leases"} are revoked.`;
 
 async function confirmDisable(mount) {
-	const name = mount.path.replace(/^auth\/|\/$/g, "");
-	const run = () => remove(formatMountPath(mount));
-	if (
-		!(await confirmAction({ title: `Disable ${mount.path}?`, text: describeLoss(mount), action: "Disable", name, run }))
-	)
-		return;
-	announce(`Disabled ${mount.path}.`);
+	const path = formatMountPath(mount);
+	const outcome = await confirmDeletion({
+		title: `Disable ${mount.path}?`,
+		text: describeLoss(mount),
+		action: "Disable",
+		name: mount.path.replace(/^auth\/|\/$/g, ""),
+		path,
+		restoreHint: RestoreCommand(mount.isAuth ? "auth" : "secrets"),
+		erase: { path: path.replace("sys/", "sys/trash/"), query: { accessor: mount.accessor } },
+	});
+	if (!outcome) return;
+	announce(`Disabled ${mount.path}. ${outcome}`);
 	navigate("");
 }

@@ -13,7 +13,7 @@ const isArchivedInBucket = (status) => Boolean(status.archived_time) && !status.
 
 // `isDone` is undefined if the token may not find out. An item is omitted while its `problem` is listed above it.
 function listItems(values) {
-	const { audit, backups, drill, members, quotas, recoveryDrill, seals, trash } = values;
+	const { audit, backups, drill, members, quotas, recoveryDrill, seals } = values;
 	const nodes = members?.nodes;
 	const codes = getHealth()?.problems.map(({ code }) => code) ?? [];
 	const urls = nodes?.length ? nodes.map((node) => node.api_address) : [location.origin];
@@ -50,11 +50,6 @@ function listItems(values) {
 		{ title: "Set a rate limit", isDone: quotas && quotas.keys.length > 0, path: "sys/quotas/rate-limit/" },
 		{ title: "Schedule snapshots", isDone: backups && backups.count > 0, page: "backups", problem: "backup_missing" },
 		{ title: "Archive the log to a bucket", isDone: backups?.statuses.some(isArchivedInBucket), page: "backups" },
-		{
-			title: "Set undo_window on each node",
-			isDone: trash && trash.undo_window > 0,
-			manual: "operations/secret-tools#the-undo-window",
-		},
 		{ title: "Run a failover drill", isDone: drill && drill.latest?.state === "completed", page: "backups" },
 		{ title: "Run a recovery drill", isDone: recoveryDrill && Boolean(recoveryDrill.latest?.passed), page: "backups" },
 	].filter(({ isDone, problem }) => isDone != null && (isDone || !codes.includes(problem)));

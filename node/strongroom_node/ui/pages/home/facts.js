@@ -121,7 +121,6 @@ const SOURCES = {
 		clusterWide: true,
 		load: (signal) => list("sys/quotas/rate-limit", {}, signal, PREVIEW),
 	},
-	trash: { noun: "the undo window", needs: ["sys/trash/mounts", "read"], clusterWide: true },
 };
 
 /** The paths whose capabilities `startFacts` and `isOperator` need. */

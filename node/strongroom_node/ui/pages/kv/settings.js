@@ -1,9 +1,9 @@
 // The metadata of a secret, and the version settings of a mount.
 
-import { loadCapabilities, read, remove, write } from "../../api.js";
+import { loadCapabilities, read, write } from "../../api.js";
 import { loadDocument } from "../../catalog.js";
 import { Button } from "../../components/basics.js";
-import { confirmAction } from "../../components/dialog.js";
+import { confirmDeletion } from "../../components/deletion.js";
 import { createForm } from "../../components/form.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Record } from "../../components/record.js";
@@ -74,20 +74,20 @@ export async function openMetadata(page, secret) {
 		name: `the metadata of ${secret.name}`,
 		canUpdate: may.updateMetadata,
 	});
-	const text = "All versions and the metadata are erased.";
+	const text = "The secret is deleted with all versions and its metadata.";
 	async function onclick() {
-		const name = secret.name.split("/").at(-1);
-		if (
-			!(await confirmAction({
-				title: `Delete ${secret.name} permanently?`,
-				text,
-				action: "Delete",
-				name,
-				run: () => remove(secret.api.metadata),
-			}))
-		)
-			return;
-		announce(`Deleted ${secret.name} permanently.`);
+		const outcome = await confirmDeletion({
+			title: `Delete ${secret.name} with all versions?`,
+			text,
+			action: "Delete",
+			name: secret.name.split("/").at(-1),
+			path: secret.api.metadata,
+			restoreHint: "Restore it under Trash in its folder.",
+			erase: { path: `sys/trash/secrets/${secret.path}` },
+			canErase: may.destroy,
+		});
+		if (!outcome) return;
+		announce(`Deleted ${secret.name}. ${outcome}`);
 		navigate(secret.folder);
 	}
 	return () =>
@@ -99,7 +99,7 @@ export async function openMetadata(page, secret) {
 				Section(
 					{ title: "Delete this secret" },
 					h("p", { class: "muted" }, text),
-					h("div", null, Button({ kind: "danger", icon: "trash", onclick }, "Delete permanently")),
+					h("div", null, Button({ kind: "danger", icon: "trash", onclick }, "Delete all versions")),
 				),
 		);
 }

@@ -1,8 +1,9 @@
 // One child namespace: its usage and limits, and the actions that lock and delete it.
 
-import { list, loadCapabilities, PREVIEW, read, remove, write } from "../../api.js";
+import { list, loadCapabilities, PREVIEW, read, write } from "../../api.js";
 import { refreshNamespaces } from "../../catalog.js";
 import { Button, Muted, Notice } from "../../components/basics.js";
+import { confirmDeletion, RestoreCommand } from "../../components/deletion.js";
 import { confirmAction } from "../../components/dialog.js";
 import { TextField } from "../../components/job_form.js";
 import { Empty, Page, Section, splitCrumbs } from "../../components/page.js";
@@ -43,15 +44,23 @@ async function unlock({ name, can, once, unlockKey }) {
 	reload();
 }
 
-async function deleteNamespace({ name, usage, once }) {
+async function deleteNamespace({ name, record, usage, once }) {
 	const text = usage
-		? `This revokes ${pluralize(usage.leases, "lease")}, and erases ${pluralize(usage.mounts, "mount")} and ${formatBytes(usage.bytes)} of data.`
-		: "This revokes all of its leases, and erases all of its data.";
-	const run = () => remove(NAMESPACES + name);
-	if (!(await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name, run }))) return;
+		? `This revokes ${pluralize(usage.leases, "lease")}, and deletes ${pluralize(usage.mounts, "mount")} and ${formatBytes(usage.bytes)} of data.`
+		: "This revokes all of its leases, and deletes all of its data.";
+	const outcome = await confirmDeletion({
+		title: `Delete ${name}?`,
+		text,
+		action: "Delete",
+		name,
+		path: NAMESPACES + name,
+		restoreHint: RestoreCommand("namespace"),
+		erase: { path: `sys/trash/namespaces/${name}`, query: { id: record.id } },
+	});
+	if (!outcome) return;
 	once.release();
 	await refreshNamespaces();
-	announce(`Started deleting ${name}.`);
+	announce(`Started deleting ${name}. ${outcome}`);
 	navigate(NAMESPACES);
 }
 
