@@ -1,4 +1,4 @@
-"""On real clusters, the trash survives a failover and a rollback to 0.9.0, which neither serves nor erases it."""
+"""On real clusters, the trash survives a failover, a snapshot restore, and a rollback to 0.9.0."""
 
 import pytest
 from support.harness.clusters.cluster import PATIENT, STATIC_SEAL
@@ -10,6 +10,7 @@ from support.servers.server import BINARY
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 TRASH = "sys/trash/namespaces/team"
+SNAPSHOT = "sys/storage/raft/snapshot"
 LOGIN = "auth/people/login/ann"
 
 
@@ -64,7 +65,7 @@ def restart(cluster, binary, nodes):
 
 
 @pytest.mark.parametrize("kind", ["raft", "postgresql"])
-def test_deletion_through_a_standby_is_undone_after_a_failover(tmp_path, kind):
+def test_deletion_through_a_standby_is_undone_after_a_failover_and_a_snapshot_restore(tmp_path, kind):
     with (
         running_storage(kind) as storage,
         running_kv_cluster(tmp_path, 3, STATIC_SEAL, storage=storage, environment=PATIENT) as cluster,
@@ -75,6 +76,10 @@ def test_deletion_through_a_standby_is_undone_after_a_failover(tmp_path, kind):
         cluster.kill(leader)
         cluster.start(leader)
         cluster.eventually(lambda: list_statuses(cluster, "team/kv/db") == {404}, "no node serves the team")
+        snapshot = cluster.root(cluster.standbys()[0], "GET", SNAPSHOT).raw
+        restore(cluster, tokens, entity_id)
+        assert cluster.leader().request("PUT", SNAPSHOT, snapshot).status < 300
+        cluster.eventually(lambda: list_statuses(cluster, "back/kv/db") == {404}, "the team is in the trash again")
         restore(cluster, tokens, entity_id)
         standby = cluster.standbys()[0]
         standby.put("leaked", password="x")
@@ -108,7 +113,7 @@ def test_previous_release_neither_serves_nor_erases_the_trash(tmp_path):
         for method in ("POST", "DELETE"):
             cluster.root(leader, method, "sys/namespaces/team")
         cluster.verify_replicas()
-        snapshot = leader.request("GET", "sys/storage/raft/snapshot").raw
+        snapshot = leader.request("GET", SNAPSHOT).raw
         assert leader.request("PUT", "sys/storage/raft/snapshot-verify", snapshot).data["result"] == "good"
 
         restart(cluster, BINARY, list(cluster))

@@ -61,7 +61,10 @@ export default async function openMounts(page) {
 			title: "Path",
 			cell: ({ path, icon }) => h("a", { class: "entry", href: link(path) }, Icon(icon), h("code", null, path)),
 		},
-		{ title: "Type", cell: (mount) => [Badge("", formatType(mount)), mount.tainted && Badge("danger", "Being removed")] },
+		{
+			title: "Type",
+			cell: (mount) => [Badge("", formatType(mount)), mount.tainted && Badge("danger", "Being removed")],
+		},
 		{ title: "Description", cell: (mount) => mount.description },
 		!isAuth && { title: "Pin", class: "end", cell: PinButton },
 	];

@@ -3,6 +3,7 @@
 import pytest
 from support.harness.kv_tools import create_token
 from support.harness.namespaces import create_namespaces, list_keys, run_due_work
+from support.harness.namespaces import create_token as create_tenant_token
 from support.harness.node import running_node
 
 from strongroom_node.config.schema import ServerConfig
@@ -51,6 +52,27 @@ async def test_deleted_object_stays_in_the_trash_until_it_is_erased(
     assert await node.request("delete", f"{prefix}sys/trash/{trash_path}") is None
     assert list_data_keys(node) == keys_before
     assert (await node.request("read", "team/sys/usage/namespace")).data == usage_before
+
+
+@KINDS
+@pytest.mark.parametrize("owner", ["", "team/"])
+async def test_tenant_neither_lists_restores_nor_erases_the_trash_of_another_namespace(
+    node, owner, create_path, body, delete_path, trash_path
+):
+    await create_team(node)
+    await create_namespaces(node, "other")
+    await node.request("update", "other/sys/mounts/secret", type="kv-v2")
+    token = await create_tenant_token(node, "other/")
+    await node.request("update", owner + create_path, "root", body)
+    await node.request("delete", owner + delete_path)
+    await run_due_work(node)
+    for kind, field in (("mounts", "mounts"), ("auth", "mounts"), ("namespaces", "namespaces")):
+        assert (await node.request("read", f"other/sys/trash/{kind}", token)).data[field] == []
+        assert isinstance(await node.expect_error("read", f"{owner}sys/trash/{kind}", token), PermissionDenied)
+    for operation in ("delete",) if trash_path.startswith("secrets/") else ("update", "delete"):
+        assert isinstance(await node.expect_error(operation, f"other/sys/trash/{trash_path}", token), NotFound)
+        assert isinstance(await node.expect_error(operation, f"{owner}sys/trash/{trash_path}", token), PermissionDenied)
+    assert await node.request("delete", f"{owner}sys/trash/{trash_path}") is None
 
 
 @KINDS

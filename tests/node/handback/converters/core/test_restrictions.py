@@ -124,6 +124,16 @@ async def test_trash_does_not_return_and_needs_no_consent(node, tmp_path, target
     assert not [key for key in returned.records if "namespaces/" in key]
 
 
+async def test_restored_namespace_returns_without_an_omission(node, tmp_path):
+    await node.request("update", "sys/namespaces/a")
+    await node.request("delete", "sys/namespaces/a")
+    await run_due_jobs(node.core.namespaces.scheduler)
+    await node.request("update", "sys/trash/namespaces/a")
+    returned = await hand_back_node(node, tmp_path, "openbao")
+    assert (returned.omitted, "a/" in returned.changed) == ({}, False)
+    assert [key for key in returned.records if "namespaces/" in key]
+
+
 async def test_external_ca_mount_is_omitted_with_its_account_order_and_tasks(node, tmp_path):
     await node.request("update", "sys/mounts/public", type="pki-external-ca")
     async with FakeCA(time.time) as ca:
