@@ -125,7 +125,8 @@ UNDELETE: Final = Command(
     argument_completions=("paths",),
 )
 DESTROY: Final = UNDELETE._replace(
-    help="""Permanently removes versions of a key.
+    help="""Permanently removes versions of a key. After "kv metadata delete", the key is in the trash:
+erase it with "delete sys/trash/secrets/MOUNT/NAME" instead.
 
     $ vault kv destroy -mount=secret -versions=2 app""",
     run=_destroy_versions,
