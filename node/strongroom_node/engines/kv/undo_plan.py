@@ -114,7 +114,7 @@ def plan_undo_to_time(
     `snapshot_record` is the path's record in a snapshot taken at `snapshot_time`. The snapshot is only a fallback.
     """
     if live is not None and trashed is not None:
-        return UndoPlan(problem=UndoProblem.PATH_REUSED)
+        return _plan_reused_path(live, trashed, snapshot_record, time, now)
     secret, restore_source = (live, RestoreSource.NONE) if trashed is None else (trashed, RestoreSource.TRASH)
     if secret is None:
         if snapshot_record is None or not existed_at(snapshot_record, time):
@@ -129,6 +129,17 @@ def plan_undo_to_time(
         ):
             plan = _plan_action(secret, snapshot_record, snapshot_state, now)
     return plan if plan.problem else plan._replace(restore_source=restore_source)
+
+
+def _plan_reused_path(
+    live: SecretMetadata, trashed: SecretMetadata, snapshot_record: SecretMetadata | None, time: int, now: int
+) -> UndoPlan:
+    """Plan the undo of a trashed secret whose path is in use. Only a snapshot can supply its value as a new version."""
+    if snapshot_record is not None and snapshot_record.created == trashed.created:
+        snapshot_state = find_past_state(snapshot_record, time, now)
+        if snapshot_state.version and snapshot_state.version == find_past_state(trashed, time, now).version:
+            return _plan_action(live, snapshot_record, snapshot_state, now)
+    return UndoPlan(problem=UndoProblem.PATH_REUSED)
 
 
 def plan_undo_to_snapshot(live: SecretMetadata | None, snapshot_record: SecretMetadata | None, now: int) -> UndoPlan:

@@ -81,6 +81,19 @@ async def test_undo_to_a_time_uses_only_snapshot_versions_that_were_current_at_t
     assert [await get(node, f"secret/team/{name}") for name in (*NAMES, "same2")] == [*NAMES, "at the time"]
 
 
+@pytest.mark.parametrize("is_recreated", [False, True])
+async def test_snapshot_supplies_no_other_value_for_a_trashed_secret_whose_path_is_in_use(node, is_recreated):
+    archive = await save_snapshot(node)
+    if is_recreated:  # with the same version number as in the snapshot
+        await node.request("delete", "secret/metadata/team/reused")
+        await put(node, "secret/team/reused", "older")
+    await put(node, "secret/team/reused", "at the time")
+    to = format_micros(seconds_to_micros(time.time()))
+    await make_mistakes(node)
+    plan = await undo(node, archive, "secret/team/reused", to=to, dry_run="true")
+    assert [problem["reason"] for problem in plan["problems"]] == ["path_reused"]
+
+
 async def test_secret_is_restored_into_a_new_mount_at_the_same_path(node):
     archive = await save_snapshot(node)
     await node.request("delete", "sys/mounts/secret")
