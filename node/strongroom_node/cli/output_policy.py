@@ -100,7 +100,8 @@ def build_policy(request: Request) -> str:
     """Return an HCL policy stanza that allows the request."""
     listing = find_listing_operation(request.url) if request.method == "GET" else ""
     capabilities = [listing] if listing else list(CAPABILITIES_BY_METHOD.get(request.method, ["read"]))
-    if is_sudo_path(request.path):
+    is_forced_deletion = request.path.startswith("sys/namespaces/") and request.url.endswith("?force=true")
+    if is_sudo_path(request.path) or is_forced_deletion:
         capabilities.append("sudo")
     return _format_stanza(request.path, capabilities)
 

@@ -55,7 +55,7 @@ NAMESPACE_TAINTED: Final = ProblemType(
     "warning",
     "The deletion of the namespace has not finished, so the credentials of its leases may still work",
     "Restore the external system that rejects the revocations; the deletion then continues. To abandon the leases"
-    ' instead, run "strongroom namespace delete -force NAME" (needs delete and sudo on sys/namespaces/NAME/).',
+    ' instead, run "strongroom namespace delete -force NAME" (needs delete and sudo on sys/namespaces/NAME).',
     Alert("StrongroomNamespaceTainted", "the deletion of the namespace {{ $labels.mount }} is stuck", duration="10m"),
     delay_seconds=_UNFINISHED_REMOVAL_SECONDS,
     causes=("connection_down",),

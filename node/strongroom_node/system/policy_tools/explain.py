@@ -48,12 +48,11 @@ BODY_BYTES_MAX: Final = 2 << 20
 _WRITE_OPERATIONS: Final = (Operation.CREATE, Operation.UPDATE)
 _OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
 _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
-POLICY_EXEMPT_PATHS_HONORING_DENY: Final = frozenset(
+_PATHS_HONORING_DENY: Final = frozenset(
     {"sys/control-group/deny", "sys/control-group/pending", "sys/explain", "sys/search", "sys/watch"}
     | {"sys/mfa/webauthn/passkeys", "sys/mfa/webauthn/remove", "sys/mfa/webauthn/rename"}
-    | {"sys/wrapping/share", "sys/wrapping/share/withdraw"}
+    | {"sys/wrapping/share", "sys/wrapping/share/withdraw", "sys/trash"}
 )
-"""Paths that need no policy, but whose handlers honor a `deny`."""
 
 _PRECEDENCE: Final = (
     Reason.EXPLICIT_DENY,
@@ -297,7 +296,7 @@ def _compile_and_explain(
     if subject.rejection is not None:
         explanation = Explanation(subject.rejection)
     if declaration is not None and not declaration.needs_policy:
-        is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in POLICY_EXEMPT_PATHS_HONORING_DENY
+        is_denied = explanation.reason is Reason.EXPLICIT_DENY and honors_deny(query.path)
         if declaration.unauthenticated or not (is_denied or subject.rejection):
             explanation = Explanation(Reason.NO_POLICY_NEEDED)
     if lacks_kv_prefix(target) or has_api_prefix(target):  # a rule for this path would only turn the 403 into a 404
@@ -336,6 +335,11 @@ def _describe_expiries(subject: _Subject, namespace: Namespace, explanation: Exp
 def has_api_prefix(target: RoutedQuery) -> bool:
     """Return whether the path was copied from a URL with its `/v1/`, and no mount is named `v1`."""
     return target.route is None and target.query.path.startswith("v1/")
+
+
+def honors_deny(path: str) -> bool:
+    """Return whether the handler of a path that needs no policy still rejects a request that a rule denies."""
+    return path in _PATHS_HONORING_DENY or path.startswith("sys/trash/secrets/")
 
 
 def lacks_kv_prefix(target: RoutedQuery) -> bool:

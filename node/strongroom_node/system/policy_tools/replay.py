@@ -39,8 +39,8 @@ from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_
 from strongroom_node.system.policy_tools.explain import (
     BODY_BYTES_MAX,
     PATH_CHARACTERS_MAX,
-    POLICY_EXEMPT_PATHS_HONORING_DENY,
     PROPOSED_POLICIES_MAX,
+    honors_deny,
     lacks_kv_prefix,
     parse_proposed_policies,
 )
@@ -203,9 +203,7 @@ class _PolicyEvaluation:
                 return Effect.UNKNOWN
         target = _route_counter(self._engine, key)
         if target.declaration is not None and not target.declaration.needs_policy:
-            return (
-                assess_denial_change(before, after, key.path) if key.path in POLICY_EXEMPT_PATHS_HONORING_DENY else None
-            )
+            return assess_denial_change(before, after, key.path) if honors_deny(key.path) else None
         return assess_change(before, after, target.query, was_allowed=key.is_allowed)
 
     def _is_partly_matched_by_changed_rule(self, prefix: str) -> bool:
@@ -303,7 +301,7 @@ async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, ke
         engine, policies, explain, policies, target.query, identity, engine.components.now(), acl
     )
     is_exempt = target.declaration is not None and not target.declaration.needs_policy
-    if is_exempt and not (key.path in POLICY_EXEMPT_PATHS_HONORING_DENY and explanation.reason is Reason.EXPLICIT_DENY):
+    if is_exempt and not (honors_deny(key.path) and explanation.reason is Reason.EXPLICIT_DENY):
         return Explanation(Reason.NO_POLICY_NEEDED)
     if key.kind is not PathKind.EXACT or lacks_kv_prefix(target):
         return replace(explanation, suggested_rule="")
