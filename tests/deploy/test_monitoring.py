@@ -97,6 +97,8 @@ def test_on_call_policy_allows_the_runbook_commands():
     for_administrators = {
         ("secrets", "disable"),
         ("secrets", "restore"),
+        ("auth", "disable"),
+        ("namespace", "delete"),
         ("operator", "backup", "schedule"),
         *(("operator", name) for name in ("activate", "seal", "change-seal", "drill", "generate-root")),
     }

@@ -52,6 +52,7 @@ async def send_random_request(node, random: Random, tokens: list[str]) -> None:
             ("delete", f"{prefix}sys/mounts/kv", {}),
             ("update", f"{prefix}sys/policies/acl/default", {"policy": 'path "*" { policy = "sudo" }'}),
             (random.choice(("update", "update", "delete")), "a/sys/namespaces/d", {}),
+            (random.choice(("update", "delete")), "a/sys/trash/namespaces/d", {}),
         ]
     )
     with suppress(RequestError):
@@ -72,6 +73,8 @@ async def test_usage_equals_a_recount_after_random_requests_and_failovers(node, 
             await node.core._stop_duties()
             await node.core._start_duties()
     await run_due_work(node)
+    for entry in (await node.request("read", "a/sys/trash/namespaces")).data["namespaces"]:
+        await node.request("delete", "a/sys/trash/namespaces/d", id=entry["id"])
     records = (await node.request("scan", "sys/namespaces")).data["key_info"]
     for path in records:
         subtree = [record for other, record in records.items() if other.startswith(path)]

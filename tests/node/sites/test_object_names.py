@@ -39,6 +39,8 @@ DECISIONS = {
     "mfa/method/x": "identity/mfa/method/x",
     "namespaces/due/x": OMITTED,
     "namespaces/ledger/x": OMITTED,
+    "namespaces/trash/x": OMITTED,  # changes with the namespace's record
+    "namespaces/trash-due/x": OMITTED,
     "oidc/x": "identity/oidc/x",
     "shares/sender/key": OMITTED,  # an index of wrapping tokens, whose revocations are repeated
     "sync/config": "sys/sync/config",

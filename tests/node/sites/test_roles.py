@@ -100,7 +100,6 @@ async def test_loss_report_equals_the_lost_writes_and_the_old_primary_can_fail_b
     assert report["exact"]
     assert report["last_index"] == promoted["last_index"]
     assert {change["path"]: change["operation"] for change in report["changes"]} == {
-        "gone/a": "deleted",
         "kv/deleted": "deleted",
         "kv/new": "written",
         "sys/mounts/gone": "deleted",

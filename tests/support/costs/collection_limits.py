@@ -202,6 +202,7 @@ OTHER_SITES = {
         "system/cluster/raft:leader_history expiration/revocation_queues:POSTPONED_INDEX "
         "sdk/rotation/root:self._deletions"
     ),
+    "it lists only the deleted namespaces of one name": "namespaces/trash:prefix",
     "the loop waits for a commit or an external system after each record": (
         "engines/azure/roles:APPLICATIONS engines/gcp/cleanup:INVENTORIES"
     ),

@@ -217,11 +217,13 @@ def test_restore_prints_its_plan_and_applies_it_only_with_the_yes_flag(cluster, 
         ("namespace create ex", "namespace delete ex", "namespace", "ex", "sys/trash/namespaces/ex"),
     ],
 )
-def test_deletion_names_the_commands_that_restore_and_erase_it(strongroom, create, delete, group, name, trash_path):
+def test_deletion_names_the_commands_that_restore_and_erase_it(
+    cluster, strongroom, create, delete, group, name, trash_path
+):
     assert strongroom(*create.split())[0] == 0
     code, text = strongroom(*delete.split())
-    assert (code, "Success!" in text, f'"strongroom {group} restore"' in " ".join(text.split())) == (0, True, True)
-    assert f"\n{name}/ " in strongroom(group, "restore")[1]
+    assert (code, f'"strongroom {group} restore"' in " ".join(text.split())) == (0, True)
+    cluster.wait(lambda: f"\n{name}/ " in strongroom(group, "restore")[1], "it is in the trash")
     assert [strongroom(group, "restore", *flags, name)[0] for flags in ((), ("-yes",), ("-yes",))] == [2, 0, 2]
     assert [strongroom(*words)[0] for words in (delete.split(), ("delete", trash_path))] == [0, 0]
     assert f"\n{name}/ " not in strongroom(group, "restore")[1]
