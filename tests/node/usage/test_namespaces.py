@@ -78,8 +78,9 @@ async def test_deleting_a_namespace_removes_its_usage_counters_and_the_paths_tha
     await node.request("delete", "sys/namespaces/a")
     await run_due_work(node)
     await pass_time(node, DAY)
-    assert list_keys(node, f"ns/{node.ids[0]}/") == []
     assert "of-a" not in repr((await node.core.components.usage.counters.load(0, iter)).totals)
+    await node.request("delete", "sys/trash/namespaces/a")
+    assert list_keys(node, f"ns/{node.ids[0]}/") == []
 
 
 async def test_usage_tracking_opens_no_idle_namespace_and_schedules_no_work_in_a_busy_one(node):
