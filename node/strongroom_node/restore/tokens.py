@@ -8,6 +8,7 @@ from strongroom_node.core.approvals.store import build_record_key
 from strongroom_node.core.components import Components
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import decode_lease
+from strongroom_node.namespaces.tokens import BATCH_SALT_KEY
 from strongroom_node.restore.comparison import NamespaceComparison
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.token import TokenEntry
@@ -21,6 +22,7 @@ async def update_tokens_and_leases(namespace: NamespaceComparison) -> None:
     components = namespace.restored
     async for _, restored, current in records.narrow("token/id/").iter_changed(decode_entry):
         replace_token(components, restored, current)
+    await records.copy_all("token/" + BATCH_SALT_KEY, with_deletions=False)  # the namespace's deletion has changed it
     index = LeaseIndex(components.scope)
     async for _, restored_lease, current_lease in records.narrow("lease/id/").iter_changed(decode_lease):
         if not current_lease.is_token:

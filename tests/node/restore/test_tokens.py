@@ -151,10 +151,11 @@ async def test_lease_of_a_later_namespace_is_revoked_or_reported(root_node, acco
     assert len(accounts.existing) == is_down
 
 
-async def test_tokens_of_a_deleted_namespace_stay_revoked_while_its_data_returns(root_node):
+@pytest.mark.parametrize("kind", ["service", "batch"])
+async def test_tokens_of_a_deleted_namespace_stay_revoked_while_its_data_returns(root_node, kind):
     node = root_node
     await node.write("sys/namespaces/team")
-    token = (await node.write("team/auth/token/create", policies=["default"])).auth.client_token
+    token = (await node.write("team/auth/token/create", policies=["default"], type=kind)).auth.client_token
     await node.write("team/identity/entity", name="ann")
     archive = await node.save()
     await node.core.duties.stop()  # so that the namespace still stores its tokens
@@ -162,6 +163,7 @@ async def test_tokens_of_a_deleted_namespace_stay_revoked_while_its_data_returns
     await node.restore(archive)
     assert not await node.succeeds("read", "team/auth/token/lookup-self", token=token)
     await node.delete("sys/namespaces/team")
+    await node.delete("sys/trash/namespaces/team")
     await wait_until(lambda: not node.store.barrier.root_view.walk("ns/"))
     await node.restore(archive)
     assert await node.read("team/identity/entity/name/ann")
