@@ -65,6 +65,7 @@ class Churn:
             self._send("GET", "auth/token/lookup-self", token=login["auth"]["client_token"], node=node)
         self._send("POST", f"{_PKI}/issue/any", {"common_name": f"{name}.example.com"})
         self._send("DELETE", f"sys/namespaces/{name}")
+        self._send("DELETE", f"sys/trash/namespaces/{name}")
         self._send("DELETE", f"sys/policies/acl/{name}")
 
     def _send(self, method: str, path: str, body: object = None, *, token: str = "", node: Any = None) -> Any:
