@@ -207,15 +207,19 @@ OTHER_SITES = {
         "engines/azure/roles:APPLICATIONS engines/gcp/cleanup:INVENTORIES"
     ),
     "only an operator of the root namespace adds the records or lists them": (
-        "core/hold:_REPORT_PREFIX core/mounts/external:kind core/mounts/plugins:self.external "
+        "core/hold:REPORT_PREFIX core/mounts/external:kind core/mounts/plugins:self.external "
         "ha/catch_up/ledger:_LEASES ha/catch_up/ledger:_WRITES backup/log_archive/service:_progress_view "
-        "backup/snapshots/restore_keys:share_backups engines/pki/revocation:CRL_PREFIX "
+        "backup/snapshots/restore_keys:share_backups "
         "backup/snapshots/opener:statuses backup/snapshots/restorer:schedules backup/snapshots/restorer:view "
         "system/mounts/plugin_pins:engine.components.plugins.external system/mounts/plugins:plugins.external "
         "backup/log_archive/drill:results_tx"
     ),
     "a background scan of the active node paces itself over the names": (
         "runtime/problems/rejected_records:view sdk/records:prefix"
+    ),
+    "a snapshot restore paces itself over the names": (
+        "restore/decisions:records_view restore/mounts/approle:ROLES restore/mounts/database:USERS_PREFIX "
+        "restore/revocations:records_view restore/revocations:restored"
     ),
     "an external plugin lists its own keys": (
         "plugin_host/backend/callbacks:prefix plugin_host/backend/storage:_LONG_PREFIX "

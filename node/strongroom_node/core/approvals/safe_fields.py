@@ -200,7 +200,8 @@ _NAMES_BY_TYPE: Final = {
         config.plugin_name config.plugin_version config.token_type copy daily days dead_server_last_contact_threshold
         debug default_lease_ttl description device disable_strict_networking disable_upgrade_migration disabled dry_run
         enable enable_rate_limit_audit_logging enable_rate_limit_response_headers enabled encoding entropy_source
-        event_types expiration external_entropy_access file_prefix filter force force_delete format from global_kms_key
+        event_types exact expiration external_entropy_access file_prefix filter force force_delete format from
+        global_kms_key
         google_disable_tls google_endpoint google_gcs_bucket granularity group_by hmac id include_child_namespaces
         increment inheritable interval json keep_log_bytes keep_tokens key_vault_uri kind last_contact_threshold
         leader_changes lease_id level limit listing_visibility local local_max_space log_format log_level

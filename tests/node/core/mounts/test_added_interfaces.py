@@ -59,6 +59,7 @@ INDEPENDENT_FIELDS = {
         r"/sys/(leases/)?revoke-force/{}": "sync",
         r"/sys/plugins/catalog/.+": "allowed_namespaces",
         r"/sys/(policy|policies/acl)/{}": "ttl expiration cas cas_required",
+        r"/sys/rotate/(root|recovery)/.+": "auto_verify keys",
         r"/sys/storage/raft/snapshot-auto/status/{}": "check",
         r"/transit/.+": "for_openbao associated_data format parameter_set kdf",
     },
