@@ -71,6 +71,7 @@ async def test_token_whose_revocation_is_in_progress_takes_its_children_with_it(
     assert not any([await root_node.accepts(token) for token in tokens])
 
 
+@pytest.mark.smoke
 async def test_consumed_uses_stay_consumed(node):
     used_up, used_once = [await node.create_token(num_uses=uses) for uses in (1, 3)]
     archive = await node.save()

@@ -55,6 +55,10 @@ async def setup():
         os.close(shared_memory.descriptor)
 
 
+async def enable_device(manager):
+    await manager.enable(AuditDevice(uuid="a" * 36, path="file/", type="file", options={"file_path": "discard"}))
+
+
 def count_records(manager):
     return manager.spool.read("device", SpoolPosition())[0].count(b"\n")
 
@@ -70,6 +74,7 @@ async def test_record_is_acknowledged_without_the_core_process_and_reaches_it_la
 
 
 async def test_full_spool_of_the_node_stops_a_worker_at_once_and_until_it_has_room(setup):
+    await enable_device(setup.manager)  # only the records that wait for a device fill the spool
     spool = setup.manager.spool
     spool._bytes_max = 1
     for _ in range(2):
@@ -151,7 +156,7 @@ async def test_hung_write_of_a_worker_makes_the_node_unhealthy_until_it_ends(set
 
 
 async def test_records_of_an_exited_worker_are_anchored_before_the_node_seals(setup):
-    await setup.manager.enable(AuditDevice(uuid="a" * 36, path="file/", type="file", options={"file_path": "discard"}))
+    await enable_device(setup.manager)
     await setup.writer.record([("a" * 36, b'{"n":1}')])
     setup.handlers.release_spool(setup.process)
     await setup.manager.prepare_for_seal()
