@@ -134,6 +134,18 @@ async def test_user_is_dropped_and_its_session_is_reported_if_it_cannot_be_termi
     assert not harness.exists(connected)
 
 
+@pytest.mark.parametrize("administrator", ["createrole"])
+@pytest.mark.parametrize("catalog", ["pg_stat_activity", "pg_shdepend"])
+@pytest.mark.parametrize("is_as_at_expiry", [False])
+async def test_revocation_statements_drop_the_user_if_its_sessions_cannot_be_listed(harness, catalog):
+    harness.admin(f"REVOKE SELECT ON {catalog} FROM PUBLIC")
+    lease = await harness.lease(revocation_statements=DROP)
+    (warning,) = (await harness.node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id)).warnings
+    assert "is revoked, but may still have sessions" in warning
+    assert catalog in warning
+    assert not harness.exists(lease)
+
+
 async def test_objects_left_by_a_revoked_user_cannot_be_used_for_privilege_escalation(harness):
     attacker, accomplice, victim = [await harness.lease(MEMBER) for _ in range(3)]
     harness.log_in(**victim.data)("CREATE TABLE diary AS SELECT 'private' AS item")

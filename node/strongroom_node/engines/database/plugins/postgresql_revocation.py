@@ -70,9 +70,13 @@ class UserRevocation:
 
     async def disconnect(self) -> dict[str, str]:
         """Disable only the users' logins, and terminate their sessions if possible. The result is as in `run`."""
-        users = [user for user in await self._load_users() if not user.is_connection_user]
-        await self._apply_scripts([f"ALTER ROLE {_quote_name(user)} NOLOGIN" for user in users if user.can_log_in])
-        await self._try_terminate_sessions(users)
+        try:
+            users = [user for user in await self._load_users() if not user.is_connection_user]
+            await self._apply_scripts([f"ALTER ROLE {_quote_name(user)} NOLOGIN" for user in users if user.can_log_in])
+            await self._try_terminate_sessions(await self._find_connected(users))
+        except StatementRejected as error:  # the operator's statements need no access to the catalogs
+            await self._session.finish_transaction((), "ROLLBACK")
+            return dict.fromkeys(self._removals, f"cannot list sessions: {'; '.join(error.messages)}")
         return self._open_session_reasons
 
     async def _revoke(self, *, terminate_all_sessions: bool) -> RequestError | None:
