@@ -62,13 +62,13 @@ class DeletionService:
             return
         identity_tx = tx.for_view(self._identity.view)
         entity = entities.get_by_alias(identity_tx, mount.accessor, name)
-        if entity is not None:
-            self._revoke_logins(tx, mount, entity)  # the person may have logged in under another spelling
         if kind is RecordKind.LOCAL_USER:
             self._lockout.unlock(mount.accessor, name)
             self._imported_lockouts.delete_in_transaction(tx, self._tokens.namespace.id, mount.accessor, name)
             if entity is not None:
                 self._remove_alias(identity_tx, mount, entity)
+        elif entity is not None:
+            self._revoke_logins(tx, mount, entity)  # the person may have logged in under another spelling
 
     def end_entity_access(self, tx: Transaction, entity: Entity) -> None:
         """Revoke the tokens and leases of a person's logins, in the transaction that deletes their entity."""

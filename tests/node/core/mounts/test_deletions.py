@@ -57,6 +57,10 @@ class Logins(People):
     async def list_valid(self, *tokens):
         return [token for token in tokens if await self.is_valid(token, "team/")]
 
+    async def find_alias_path(self, auth):
+        (alias,) = (await self.node.request("read", f"identity/entity/id/{auth.entity_id}")).data["aliases"]
+        return f"identity/entity-alias/id/{alias['id']}"
+
     def list_tombstones(self):
         return [key for key in list_keys(self.node) if "lease/tombstone/" in key]
 
@@ -163,6 +167,15 @@ async def test_deletion_affects_only_its_own_mount_and_namespace(logins):
     assert await logins.list_valid(*tokens) == tokens
     await logins.run_due_work()
     assert await logins.list_valid(*tokens) == tokens
+
+
+async def test_deleting_a_user_ends_no_token_of_another_user_with_the_same_entity(logins):
+    await logins.create("user")
+    await logins.create("user", "b")
+    auth = await logins.authenticate("user")
+    await logins.write(await logins.find_alias_path(auth), name="b")
+    await logins.delete("user", "b")
+    assert await logins.list_valid(auth.client_token) == [auth.client_token]
 
 
 @pytest.mark.parametrize("kind", RECORDS)
