@@ -71,10 +71,12 @@ class DeletionService:
             self._revoke_logins(tx, mount, entity)  # the person may have logged in under another spelling
 
     def end_entity_access(self, tx: Transaction, entity: Entity) -> None:
-        """Revoke the tokens and leases of a person's logins, in the transaction that deletes their entity."""
-        for alias in entity.aliases:
-            mount = self._mounts.get_by_accessor(alias.mount_accessor)
-            if mount is not None and mount.type in _PERSONAL_MOUNT_TYPES:
+        """Revoke the tokens and leases of a person's logins, in the transaction that deletes their entity.
+
+        Its aliases do not show where the person has logged in, because Terraform deletes them first.
+        """
+        for mount in self._mounts.all().values():
+            if mount.is_auth and mount.type in _PERSONAL_MOUNT_TYPES:
                 self._revoke_logins(tx, mount, entity)
 
     def _revoke_logins(self, tx: Transaction, mount: Mount, entity: Entity) -> None:

@@ -280,6 +280,17 @@ async def test_deleting_an_entity_revokes_the_leases_of_a_person_but_not_of_an_a
     assert await logins.list_valid(auth.client_token, later) == [later]
 
 
+@pytest.mark.parametrize(("kind", "is_kept"), [("user", False), ("role", True)])
+async def test_deleting_an_entity_after_its_alias_revokes_the_leases_of_a_person(logins, kind, is_kept):
+    await logins.create(kind)
+    auth = await logins.authenticate(kind)
+    lease_id = await logins.lease(auth.client_token)
+    await logins.node.request("delete", await logins.find_alias_path(auth))
+    await logins.node.request("delete", f"identity/entity/id/{auth.entity_id}")
+    await logins.run_due_work()
+    assert (lease_id in logins.accounts.existing) == is_kept
+
+
 # --- a namesake
 
 
