@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from strongroom_node.expiration.owners import get_token_origin
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.record import SHADOW
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import min_positive
 
@@ -36,6 +37,7 @@ def detach_lease(root: TokenEntry, owner: TokenEntry, lease: Lease) -> Lease:
     """
     expire_time = min(lease.expire_time, _compute_latest_expiry(root), _compute_latest_expiry(owner))
     has_other_entity = bool(root.entity_id) and owner.entity_id != root.entity_id
+    is_in_same_namespace = owner.type != SHADOW and owner.namespace == root.namespace
     return replace(
         lease,
         token="",
@@ -44,6 +46,7 @@ def detach_lease(root: TokenEntry, owner: TokenEntry, lease: Lease) -> Lease:
         due=expire_time if lease.due == lease.expire_time else lease.due,  # otherwise its revocation has started
         batch_token_origin=lease.batch_token_origin or get_token_origin(owner),
         guest_entity=(root.namespace, root.entity_id) if has_other_entity else lease.guest_entity,
+        detached_from=root.path if is_in_same_namespace else "",  # elsewhere, that path is another mount's
     )
 
 

@@ -11,8 +11,9 @@ from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
+from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.expiration.revocation import LeaseRevoker, OnDeleted, SecretRevoker
-from strongroom_node.lease_index.index import LeaseIndex
+from strongroom_node.lease_index.index import DETACHED_INDEX, LeaseIndex
 from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
 from strongroom_node.sdk.response import Response
@@ -220,6 +221,13 @@ class LeaseStore:
             else:
                 await self.schedule_revocation(*lease_ids)
             after = names[-1]
+        await self._expire_detached_leases(directory)
+
+    async def _expire_detached_leases(self, directory: str) -> None:
+        """Expire the leases that would have ended with the tokens below a path, had their role not been deleted."""
+        prefix = f"{DETACHED_INDEX}/{directory}"
+        async for names in iter_key_pages(self._view, prefix, FOREGROUND_DELAY_FACTOR):
+            await self.schedule_revocation(*((self._view.get(prefix + name) or b"").decode() for name in names))
 
     async def expire_all(self) -> None:
         """Revoke all tokens, and make all other leases due, even irrevocable ones.

@@ -5,6 +5,7 @@ Below `lease/`:
 - `id/<lease id>` holds the lease.
 - `due/<milliseconds, 16 hex digits>/<lease id>` holds the salted ID of the expiring token; it is empty for a secret.
 - `token/<salted token id>/<short lease id>` holds the lease ID.
+- `detached/<token's path>/<short lease id>` holds the ID of a lease with `detached_from`.
 - `irrevocable/<lease id>` and `held/<system>/<short lease id>` exist for leases with `is_irrevocable` and
   `is_revocation_postponed`. A postponed (held) lease is due, but waits for an external system that is
   unreachable or overloaded.
@@ -31,12 +32,16 @@ from strongroom_storage.transaction import Transaction
 POSTPONED_INDEX: Final = "held"
 """The index of leases whose revocation is postponed because their external system is unreachable or overloaded."""
 
+DETACHED_INDEX: Final = "detached"
+"""The index of leases that outlive the token of a deleted role, by which a prefix revocation still finds them."""
+
 DUE_IMMEDIATELY: Final = 1.0
 """A due time that is always in the past, so the worker revokes the lease on its next scan."""
 
 PAGE_SIZE: Final = 256
 """Maximum leases that one transaction changes."""
 
+_SHORT_ID_PREFIXES: Final = ("token/", f"{DETACHED_INDEX}/", f"{POSTPONED_INDEX}/")
 _MILLISECONDS_PER_SECOND: Final = 1000
 _TIME_HEX_DIGITS: Final = 16
 
@@ -71,6 +76,8 @@ def list_storage_keys(lease: Lease) -> list[str]:
         keys.append("due/" + build_due_key(lease.due, lease.id))
     if lease.token:
         keys.append(f"token/{lease.token}/{shorten_lease_id(lease.id)}")
+    if lease.detached_from:
+        keys.append(f"{DETACHED_INDEX}/{lease.detached_from}/{shorten_lease_id(lease.id)}")
     if lease.is_irrevocable:
         keys.append("irrevocable/" + lease.id)
     if lease.is_revocation_postponed:
@@ -82,10 +89,10 @@ def list_storage_keys(lease: Lease) -> list[str]:
 
 
 def build_records(lease: Lease) -> dict[str, bytes]:
-    """Return all records of a secret's lease by key. Entries below `token/` and `held/` hold the lease ID."""
+    """Return all records of a secret's lease by key. An index entry holds the lease ID unless its key has it."""
     lease_key, *index_keys = list_storage_keys(lease)
     return {lease_key: encode_lease(lease)} | {
-        key: lease.id.encode() if key.startswith(("token/", f"{POSTPONED_INDEX}/")) else b"" for key in index_keys
+        key: lease.id.encode() if key.startswith(_SHORT_ID_PREFIXES) else b"" for key in index_keys
     }
 
 

@@ -100,6 +100,8 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For a lease that was issued while the cluster was on hold, the start of that hold, which identifies it."""
     guest_entity: tuple[str, str] | None = None
     """The namespace ID and entity ID of an ancestor namespace's batch token that created the lease, for offboarding."""
+    detached_from: str = ""
+    """For a lease that outlives a deleted role's token of its own namespace, the path that issued this token."""
 
     @property
     def is_token(self) -> bool:

@@ -266,6 +266,44 @@ async def test_revoking_the_mount_before_the_task_runs_revokes_the_leases(logins
     assert logins.accounts.existing == set()
 
 
+@pytest.mark.parametrize(
+    ("kind", "operation", "path"),
+    [
+        ("role", "update", "sys/leases/revoke-prefix/auth/approle"),
+        ("role", "update", "sys/leases/revoke-force/auth/approle/login"),
+        ("role", "delete", "sys/auth/approle"),
+        ("token role", "update", "sys/leases/revoke-prefix/auth/token/create/a"),
+    ],
+)
+@pytest.mark.parametrize("prefix", ["", "team/"])
+async def test_revoking_the_path_of_a_deleted_role_revokes_the_leases_that_it_has_left(
+    logins, prefix, kind, operation, path
+):
+    logins.prefix = prefix
+    token = await logins.issue(kind)
+    for owner in (token, await logins.create_token(token, prefix + "auth/token/create")):
+        await logins.lease(owner, prefix)
+    kept = await logins.lease(await logins.issue("token role", "ab"), prefix)
+    await logins.delete(kind)
+    await logins.delete("token role", "ab")
+    await logins.run_due_work()
+    await logins.node.request(operation, prefix + path)
+    await logins.run_due_work()
+    assert logins.accounts.existing == {kept}
+    assert sum("lease/detached/" in key for key in list_keys(logins.node)) == 1
+
+
+async def test_revoking_a_path_in_a_namespace_keeps_the_leases_of_a_deleted_role_of_its_ancestor(logins):
+    token = await logins.issue("role")
+    owners = (token, await logins.create_token(token, "team/auth/token/create"))
+    leases = {await logins.lease(owner, "team/") for owner in owners}
+    await logins.delete("role")
+    await logins.run_due_work()
+    await logins.write("team/sys/leases/revoke-prefix/auth/approle")
+    await logins.run_due_work()
+    assert logins.accounts.existing == leases
+
+
 @pytest.mark.parametrize(("kind", "is_kept"), [("user", False), ("role", True)])
 async def test_deleting_an_entity_revokes_the_leases_of_a_person_but_not_of_an_application(logins, kind, is_kept):
     await logins.create(kind)
