@@ -2,6 +2,7 @@
 
 import bcrypt
 import pytest
+from support.harness.namespaces import create_namespaces
 from support.harness.node import running_node
 
 from strongroom_node.auth.userpass import users
@@ -75,6 +76,23 @@ async def test_other_users_sudo_and_other_fields_need_no_current_password(node):
     await node.policy("users", 'path "auth/userpass/users/*" { capabilities = ["update", "sudo"] }')
     await node.request("update", f"{ANN}/password", token, password="new")
     assert await log_in(node, "new")
+
+
+async def test_token_with_the_alias_of_a_missing_user_creates_it_without_a_current_password(node):
+    auth = await log_in(node)
+    (alias,) = (await node.request("read", f"identity/entity/id/{auth.entity_id}")).data["aliases"]
+    await node.request("update", f"identity/entity-alias/id/{alias['id']}", name="carl")
+    await node.request("update", "auth/userpass/users/carl", auth.client_token, password="new")
+    assert await log_in(node, "new", "carl")
+
+
+async def test_namesake_in_a_child_namespace_is_another_user(node):
+    await create_namespaces(node, "team")
+    await node.request("update", "team/sys/auth/userpass", type="userpass")
+    await node.request("update", f"team/{ANN}", password="old")
+    await node.policy("users", f'path "team/{ANN}/password" {{ capabilities = ["update"] }}')
+    await node.request("update", f"team/{ANN}/password", (await log_in(node)).client_token, password="new")
+    assert (await node.request("update", "team/auth/userpass/login/ann", "", password="new")).auth
 
 
 async def test_wrong_current_passwords_lock_the_user_out(node):

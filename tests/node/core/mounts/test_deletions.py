@@ -169,6 +169,14 @@ async def test_deletion_affects_only_its_own_mount_and_namespace(logins):
     assert await logins.list_valid(*tokens) == tokens
 
 
+async def test_deleting_a_role_ends_no_token_whose_alias_has_its_name(logins):
+    await logins.create("token role")
+    await logins.write("auth/token/roles/b", allowed_entity_aliases=["a"], orphan=True)
+    token = await logins.create_token("root", "auth/token/create/b", entity_alias="a")
+    await logins.delete("token role")
+    assert await logins.list_valid(token) == [token]
+
+
 async def test_deleting_a_user_ends_no_token_of_another_user_with_the_same_entity(logins):
     await logins.create("user")
     await logins.create("user", "b")
