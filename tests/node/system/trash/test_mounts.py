@@ -86,6 +86,12 @@ async def test_restore_needs_a_new_target_if_the_path_is_reused_and_an_accessor_
     assert await get(node, "old/api") == "key"
 
 
+async def test_dry_run_is_rejected_if_the_path_is_in_use(node):
+    await disable(node)
+    await node.request("update", "sys/mounts/secret", type="kv")
+    assert "already in use" in (await node.expect_error("update", f"{TRASH}/secret", dry_run=True)).messages[0]
+
+
 async def test_a_restore_needs_sudo_and_permission_to_mount_at_the_target(node):
     await disable(node)
     rules = {f"{TRASH}/secret": "update sudo", "sys/mounts/secret": "update"}
