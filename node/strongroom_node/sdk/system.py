@@ -194,7 +194,7 @@ class SystemView(Protocol):
         """Count the scheduled tasks of a kind in the namespace's mounts of this type. Not for plugins."""
 
     def _list_views_of_type(self) -> list[StorageView]:
-        """Return the storage of the namespace's mounts of this type, including this one. Not for plugins."""
+        """Return the storage of the namespace's mounts of this type, also of those in the trash. Not for plugins."""
 
     def queue_sync(self, tx: Transaction, path: str) -> None:
         """Queue a changed secret for its sync destinations, if it has any, in the transaction that changes it."""

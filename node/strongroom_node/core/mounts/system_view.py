@@ -250,10 +250,12 @@ class MountSystemView:
         return sum(self._services.tasks.count(tx, mount.accessor, kind) for mount in mounts)
 
     def _list_views_of_type(self) -> list[StorageView]:
+        mounts = self._services.mounts
+        restorable = (entry.mount for entry in mounts.trash.list_entries() if entry.expires_at)
         return [
             self._services.open_view(mount.storage_prefix)
-            for mount in self._services.mounts.all().values()
-            if mount.type == self._mount.type and not (mount.is_external or mount.tainted)
+            for mount in (*mounts.all().values(), *restorable)
+            if mount.type == self._mount.type and not mount.is_external
         ]
 
     def queue_sync(self, tx: Transaction, path: str) -> None:

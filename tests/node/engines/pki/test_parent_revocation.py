@@ -5,8 +5,10 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.harness.node import running_node
 
+from strongroom_node.core.mounts import trash
 from strongroom_node.engines.pki import issuance, revocation
 from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
+from strongroom_node.sdk.errors import BadRequest
 
 
 class Hierarchy:
@@ -165,3 +167,29 @@ async def test_revocation_reaches_only_the_pki_mounts_of_its_own_namespace(node)
     await cas.revoke()
     await cas.assert_revoked()
     assert not (await Hierarchy(node).read_issuer())["revoked"]
+
+
+@pytest.mark.parametrize("state", ["in the trash", "tainted"])
+async def test_intermediate_that_is_not_served_during_its_revocation_cannot_issue_afterward(cas, state):
+    components = cas.node.core.components
+    if state == "tainted":
+        await cas.node.core.mount_manager._taint_mount(components.mounts.get("int/"))
+        await cas.revoke()
+    await cas.node.request("delete", "sys/mounts/int")
+    if state == "in the trash":
+        await cas.revoke()
+    await cas.write("sys/trash/mounts/int")
+    await cas.assert_revoked()
+
+
+async def test_revocation_writes_nothing_to_a_mount_that_is_being_erased(cas, monkeypatch):
+    async def interrupt(_view):
+        raise BadRequest("interrupted")
+
+    view = cas.node.core.components.router.find("int/").engine.view
+    await cas.node.request("delete", "sys/mounts/int")
+    monkeypatch.setattr(trash, "erase_mount_data", interrupt)
+    await cas.node.expect_error("delete", "sys/trash/mounts/int")
+    before = [view.get_modify_index(key) for key in view.walk()]
+    await cas.revoke()
+    assert [view.get_modify_index(key) for key in view.walk()] == before
