@@ -84,12 +84,16 @@ class NamespaceTrash:
 
     # --- entries
 
-    async def iter_children(self, parent_id: str) -> AsyncIterator[TrashedNamespace]:
+    def iter_children(self, parent_id: str) -> AsyncIterator[TrashedNamespace]:
         """Yield the deleted children of a namespace by name, including expired ones."""
-        children = self._entries.sub_view(parent_id + "/")
-        async for keys in iter_key_pages(children, "", FOREGROUND_DELAY_FACTOR):
+        return self.iter_entries(parent_id + "/")
+
+    async def iter_entries(self, directory: str = "") -> AsyncIterator[TrashedNamespace]:
+        """Yield the entries whose keys are in a directory, including expired ones. The default is the whole trash."""
+        entries = self._entries.sub_view(directory)
+        async for keys in iter_key_pages(entries, "", FOREGROUND_DELAY_FACTOR):
             async for key in iter_time_sliced(keys):
-                if (packed := children.get(key)) is not None:
+                if (packed := entries.get(key)) is not None:
                     yield decode_entry(packed)
 
     def list_namesakes(self, tx: Transaction, parent_id: str, name: str) -> list[TrashedNamespace]:

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 
 from strongroom_node.audit.table import AuditDevice, DeviceTable, require_device_can_be_added
 from strongroom_node.backup.snapshots.layout import DISCARDED_KEY
-from strongroom_node.namespaces.store import PREFIX, decode_record
+from strongroom_node.namespaces.store import PREFIX, NamespaceRecord, decode_record
+from strongroom_node.namespaces.tokens import revoke_batch_tokens
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.restore.comparison import Comparison, NamespaceComparison
 from strongroom_node.restore.discards import DiscardedRecords
@@ -28,13 +29,15 @@ async def keep_decisions(restored: NamespaceTree, current: NamespaceTree) -> Com
     discarded = DiscardedRecords(current.node.barrier.root_view.get(DISCARDED_KEY) or b"")
     records = Comparison(restored.node.barrier, current.node.barrier, discarded)
     await _keep_audit_devices(records)
-    async for _, record, current_record in records.narrow(PREFIX + "id/").iter_changed(decode_record):
-        if current_record.lock not in {None, record.lock}:
-            with restored.store.transaction() as tx:
-                restored.store.put(tx, replace(record, lock=current_record.lock))
-            records.counts["locked namespaces"] += 1
+    async for _, _, current_record in records.narrow(PREFIX + "id/").iter_changed(decode_record):
+        _keep_lock(restored, current_record, records)
+    async for entry in current.trash.iter_entries():
+        _keep_lock(restored, entry.record, records)
     async for namespace in iter_changed_namespaces(restored, current, records):
         await update_tokens_and_leases(namespace)
+        if not is_served(current, namespace.restored.namespace.id):  # its salt may have been erased with it
+            with records.restored.transaction() as tx:
+                revoke_batch_tokens(tx, namespace.restored.scope)
         await keep_people(namespace)
         async for mount in iter_time_sliced(namespace.iter_mounts()):
             await keep_mount_decisions(mount)
@@ -69,6 +72,14 @@ def is_served(tree: NamespaceTree, namespace_id: str) -> bool:
     """Return whether a namespace exists and is not being deleted."""
     lineage = tree.store.find_by_id(namespace_id)
     return lineage is not None and not lineage.is_tainted
+
+
+def _keep_lock(restored: NamespaceTree, current_record: NamespaceRecord, records: Comparison) -> None:
+    record = restored.store.get(current_record.id)
+    if record is not None and current_record.lock not in {None, record.lock}:
+        with restored.store.transaction() as tx:
+            restored.store.put(tx, replace(record, lock=current_record.lock))
+        records.counts["locked namespaces"] += 1
 
 
 async def _keep_audit_devices(records: Comparison) -> None:
