@@ -20,7 +20,10 @@ from strongroom_storage.view import StorageView
 BATCH_SIZE: Final = 100
 """The aliases per transaction. Each rewrites its entity or group, so a batch takes about 10 ms."""
 
-_decode_alias: Final = msgpack.Decoder(Alias).decode
+BACKUP_PREFIX: Final = ".trashed-aliases/"
+ENTITY_ALIAS_PREFIX: Final = BACKUP_PREFIX + "entity/"
+
+decode_alias: Final = msgpack.Decoder(Alias).decode
 
 
 async def delete_aliases(view: StorageView, accessor: str, backup: StorageView, now: int) -> None:
@@ -67,7 +70,7 @@ async def restore_aliases(view: StorageView, backup: StorageView, now: int) -> N
             for key in backup_keys:
                 restore_alias = _restore_entity_alias if key.startswith("entity/") else _restore_group_alias
                 with suppress(BadRequest):
-                    restore_alias(tx, _decode_alias(backup_tx.get(key) or b""), now)
+                    restore_alias(tx, decode_alias(backup_tx.get(key) or b""), now)
                 backup_tx.delete(key)
         await tx.commit()
 

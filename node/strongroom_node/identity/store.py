@@ -351,7 +351,7 @@ class IdentityStore:
         await mount_aliases.restore_aliases(self.view, self._get_alias_backup(mount), self.now())
 
     def _get_alias_backup(self, mount: Mount) -> StorageView:
-        return self.get_mount_view(mount).sub_view(".trashed-aliases/")
+        return self.get_mount_view(mount).sub_view(mount_aliases.BACKUP_PREFIX)
 
     def get_mount_view(self, mount: Mount) -> StorageView:
         """Return an auth method's storage, to check how it names its aliases."""

@@ -4,7 +4,8 @@ from msgspec.structs import replace
 
 from strongroom_node.identity import entities, groups, keys, offboarding, scim
 from strongroom_node.identity.mfa.records import ENTITY_PREFIXES, LOGIN_PREFIX, METHOD_PREFIX
-from strongroom_node.identity.records import Entity
+from strongroom_node.identity.mount_aliases import ENTITY_ALIAS_PREFIX, decode_alias
+from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.restore.comparison import Comparison, NamespaceComparison
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_storage.transaction import Transaction
@@ -15,9 +16,11 @@ async def keep_people(namespace: NamespaceComparison) -> None:
     identity = namespace.records.narrow("identity/")
     await _delete_entities(namespace, identity)
     await _delete_aliases(namespace, identity)
+    trashed_aliases = await _load_trashed_aliases(namespace)
     async for difference in identity.narrow(keys.ENTITY).iter_differences():
         if (entity := entities.get(identity.current, difference.key)) is not None and entity.disabled:
-            _disable_person(namespace, identity, entity)
+            aliases = [alias for owner in (entity.id, *entity.merged_ids) for alias in trashed_aliases.get(owner, ())]
+            _disable_person(namespace, identity, replace(entity, aliases=(*entity.aliases, *aliases)))
     await _copy_offboardings(identity)
     await _remove_provisioned_members(identity)
     await _copy_second_factors(namespace, identity)
@@ -25,6 +28,19 @@ async def keep_people(namespace: NamespaceComparison) -> None:
         single_use = namespace.records.narrow(directory)
         async for key in single_use.iter_deleted():
             single_use.copy(key)
+
+
+async def _load_trashed_aliases(namespace: NamespaceComparison) -> dict[str, list[Alias]]:
+    """Return the aliases of the restored auth methods that are currently in the trash, by the ID of their entity."""
+    aliases: dict[str, list[Alias]] = {}
+    for mount in namespace.restored.mounts.all().values():
+        if mount.is_auth:
+            backup = namespace.records.narrow(mount.storage_prefix + ENTITY_ALIAS_PREFIX)
+            async for difference in backup.iter_differences():
+                if (packed := backup.current.get(difference.key)) is not None:
+                    alias = decode_alias(packed)
+                    aliases.setdefault(alias.owner, []).append(alias)
+    return aliases
 
 
 async def _delete_entities(namespace: NamespaceComparison, identity: Comparison) -> None:
@@ -75,7 +91,9 @@ def _disable_person(namespace: NamespaceComparison, identity: Comparison, curren
         before = entities.get(tx, current.id)
         entity = before or _build_later_entity(tx, current)
         by_accessor = {alias.mount_accessor: alias for alias in entity.aliases}
-        by_accessor |= {alias.mount_accessor: alias for alias in aliases if holders[alias.id] is None}
+        by_accessor |= {
+            alias.mount_accessor: replace(alias, owner=entity.id) for alias in aliases if holders[alias.id] is None
+        }
         entities.put(tx, before, replace(entity, disabled=True, aliases=tuple(by_accessor.values())))
         client = scim.get_owner(tx, "user", current.id)
         if client and scim.get_client(identity.current, client.name) and not _is_provisioned(identity, current.id):

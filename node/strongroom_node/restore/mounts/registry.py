@@ -7,9 +7,7 @@ from strongroom_node.restore.comparison import MountComparison
 from strongroom_node.restore.rotations import keep_rotated_credentials
 
 _DELETED: Final = {
-    **dict.fromkeys(
-        ("auth/userpass", "auth/ldap", "auth/okta", "auth/radius", "auth/github"), ("user/", "deleted users")
-    ),
+    **dict.fromkeys(("auth/ldap", "auth/okta", "auth/radius", "auth/github"), ("user/", "deleted users")),
     "ssh": ("otp/", "used or revoked SSH OTPs"),
     "pki": ("acme/binding/", "used or deleted ACME bindings"),
 }
