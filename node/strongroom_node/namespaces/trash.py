@@ -107,7 +107,11 @@ class NamespaceTrash:
         """Move a tainted namespace without tokens and leases to the trash, which frees its name."""
         untainted_record = replace(record, tainted=False, is_forced=False)
         expires_at = now + self.get_window(tx, record)
-        self._put(tx, TrashedNamespace(record=untainted_record, deleted_at=now, expires_at=expires_at))
+        self.move(tx, record, TrashedNamespace(record=untainted_record, deleted_at=now, expires_at=expires_at))
+
+    def move(self, tx: Transaction, record: NamespaceRecord, entry: TrashedNamespace) -> None:
+        """Replace the record of a namespace without tokens and leases with an entry of the trash."""
+        self._put(tx, entry)
         self._ledger.suspend_entry(tx, record)
         self._store.delete(tx, record)
 

@@ -17,6 +17,7 @@ from strongroom_node.recovery.rebuild import RebuiltState
 from strongroom_node.recovery.scratch import BufferedStore
 from strongroom_node.recovery.target import TargetStore
 from strongroom_node.restore.decisions import keep_decisions
+from strongroom_node.restore.trash import open_trash, replay_in_trash
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sites.loss_replay import replay_lost_revocations
 from strongroom_node.sites.loss_report import LossReport, format_change
@@ -73,10 +74,13 @@ async def repeat_revocations(
 ) -> dict[str, Any]:
     """Repeat the revocations and other decisions that lead to `later`. Return the report's sections of paths."""
     losses = await describe_lost_changes(later.namespaces, changed)
-    if not only_revocations:
-        await keep_decisions(recovered.namespaces, later.namespaces)
-    outdated = find_outdated_objects(recovered.namespaces, later.namespaces, changed.keys)
     token_count = _count_stored_tokens(recovered, losses)
+    async with open_trash(recovered.namespaces, later.namespaces) as is_trash_open:
+        if not only_revocations:
+            await keep_decisions(recovered.namespaces, later.namespaces)
+        if is_trash_open:
+            await replay_in_trash(recovered.namespaces, losses)
+    outdated = find_outdated_objects(recovered.namespaces, later.namespaces, changed.keys)
     lease_count = _count_new_leases(recovered, losses)
     report = await replay_lost_revocations(recovered.namespaces, losses)
     return {

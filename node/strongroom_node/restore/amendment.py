@@ -14,6 +14,7 @@ from strongroom_node.restore.decisions import keep_decisions
 from strongroom_node.restore.draft import open_draft
 from strongroom_node.restore.hold import is_from_another_copy, keep_hold, start_hold
 from strongroom_node.restore.revocations import find_crl_numbers, find_revocations, revoke_leases_of_later_mounts
+from strongroom_node.restore.trash import open_trash, replay_in_trash
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 from strongroom_node.sites.loss_replay import replay_lost_revocations
@@ -70,10 +71,14 @@ class Amendment:
 
     async def _keep_decisions(self, restored: NamespaceTree) -> None:
         current = self._current
-        records = await keep_decisions(restored, current)
+        async with open_trash(restored, current) as is_trash_open:
+            records = await keep_decisions(restored, current)
+            losses = await find_revocations(restored, current, records)
+            if is_trash_open:
+                await replay_in_trash(restored, losses)
         for path in REKEYED_PATHS:  # a forced restore would otherwise undo this part of a rekey
             records.copy(path)
-        report = await replay_lost_revocations(restored, await find_revocations(restored, current, records))
+        report = await replay_lost_revocations(restored, losses)
         self.warnings += await keep_caller(restored.root.components, current.root.components, self._request)
         self.warnings += _describe_results(records.counts, report, is_on_hold=current.node.takeover_hold.is_on_hold())
 

@@ -47,8 +47,9 @@ async def find_revocations(restored: NamespaceTree, current: NamespaceTree, reco
                 keys += await _list_differing_keys(comparison.records, start)
     paths = {}
     async for namespace_id in iter_time_sliced(current.store.records_view.list_page("")):
-        if (lineage := current.store.find_by_id(namespace_id)) is not None and not is_served(restored, namespace_id):
+        if (lineage := current.store.find_by_id(namespace_id)) is not None:
             paths[namespace_id] = lineage.namespace.path
+        if not is_served(restored, namespace_id):
             keys += await _list_differing_keys(records.narrow(f"{NAMESPACE_PREFIX}{namespace_id}/"), "lease/id/")
     revocations = await collect_revocations(current, keys)
     for namespace_id, token_keys in tokens.items():
@@ -108,7 +109,8 @@ async def revoke_leases_of_later_mounts(restored: NamespaceTree, current: Namesp
                     continue
                 restored_mounts = MountTable(restored.store.create_scope(namespace_id), limits)
                 for mount in MountTable(current.store.create_scope(namespace_id), limits).all().values():
-                    if not mount.is_auth and restored_mounts.get_by_accessor(mount.accessor) is None:
+                    is_kept = is_served(restored, namespace_id) and restored_mounts.get_by_accessor(mount.accessor)
+                    if not (mount.is_auth or is_kept):
                         with suppress(RequestError, OSError), current.keep_open(namespace_id) as runtime:
                             if runtime.components.secrets.has_external_secrets(mount):
                                 await runtime.components.leases.revoke_prefix(mount.path)

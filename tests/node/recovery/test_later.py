@@ -45,6 +45,23 @@ async def test_token_and_certificate_revoked_later_never_work_on_hold(rig, prefi
         assert await new.request("read", prefix + "sys/mounts", token=valid)
 
 
+async def test_certificate_revoked_after_an_undo_stays_revoked_in_the_trash(rig):
+    async with rig.run_source() as old:
+        await old.request("update", "sys/mounts/pki", type="pki")
+        await old.request("update", "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="24h")
+        await old.request("update", "pki/roles/r", allow_any_name=True, key_type="ec", ttl="1h")
+        serial = (await old.request("update", "pki/issue/r", common_name="a")).data["serial_number"]
+        await old.request("delete", "sys/mounts/pki")
+        index = await old.put("a")
+        await old.request("update", "sys/trash/mounts/pki")
+        await old.request("update", "pki/revoke", serial_number=serial)
+        await old.archive()
+    await rig.recover(f"-to-index={index}")
+    async with rig.run_recovered(old) as new:
+        await new.request("update", "sys/trash/mounts/pki")
+        assert (await new.request("read", f"pki/cert/{serial}")).data["revocation_time"]
+
+
 async def test_later_lease_is_revoked_at_activation_and_one_without_a_mount_is_listed(rig):
     async with rig.run_source() as old:
         accounts = Accounts().install(old.node)
