@@ -9,7 +9,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.core.mount_manager import require_removable
 from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.identity.mfa.records import LOGIN_EXPIRY_PREFIX, LOGIN_PREFIX
-from strongroom_node.lease_index.index import POSTPONED_INDEX
+from strongroom_node.lease_index.index import DETACHED_INDEX, POSTPONED_INDEX
 from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.namespaces.store import NamespaceRecord
@@ -22,7 +22,7 @@ from strongroom_storage.transaction import Transaction
 if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 
-_LEASE_PREFIXES: Final = ("id", "due", "token", "irrevocable", POSTPONED_INDEX, "entity")
+_LEASE_PREFIXES: Final = ("id", "due", "token", "irrevocable", POSTPONED_INDEX, DETACHED_INDEX, "entity")
 """The leases and their indexes below `lease/`. The scheduled tasks there resume after a restore."""
 
 _SESSION_PREFIXES: Final = (
