@@ -29,7 +29,6 @@ resource "vault_policy" "application" {
 }
 
 resource "vault_auth_backend" "applications" {
-  count       = local.has_only_former_example ? 0 : 1 # several states of that example can share a server
   type        = "approle"
   path        = local.mounts.approle
   description = "The teams' applications"
@@ -37,7 +36,7 @@ resource "vault_auth_backend" "applications" {
 
 resource "vault_approle_auth_backend_role" "application" {
   for_each       = { for name, role in local.roles : name => role if role.app.login == "approle" }
-  backend        = vault_auth_backend.applications[0].path
+  backend        = vault_auth_backend.applications.path
   role_name      = each.key
   token_policies = [vault_policy.application[each.key].name]
   token_period   = 3600 # `strongroom run` renews a token, but cannot log in again after a maximum TTL

@@ -20,7 +20,7 @@ variable "file" {
 
 module "declaration" {
   source = "./declaration"
-  text   = local.has_only_former_example ? "{environments: [], teams: {}}" : file(var.file)
+  text   = file(var.file)
 }
 
 locals {
