@@ -10,7 +10,6 @@ from strongroom_node.cli.manual_links import iter_link_targets, list_manual_file
 from strongroom_node.manual.markdown import ManualInvalid
 from strongroom_node.manual.navigation import build_navigation, is_listed
 from strongroom_node.manual.page import render_page
-from strongroom_node.manual.redirects import REDIRECTS_FILE, WHOLE_PAGE
 from strongroom_node.manual.site import format_file_name, render_site
 from strongroom_node.manual.sources import Sources, load_sources
 
@@ -27,7 +26,6 @@ def build_site() -> Path:
     sources = load_sources(PROJECT)
     check_navigation(sources)
     check_anchors(sources)
-    check_redirects(sources)
     for name, content in render_site(sources):
         (SITE / name).parent.mkdir(parents=True, exist_ok=True)
         (SITE / name).write_bytes(content)
@@ -59,25 +57,3 @@ def check_anchors(sources: Sources) -> None:
             target = os.path.normpath(Path(name).parent / url.path) if url.path else name
             if url.fragment and not url.scheme and (target, unquote(url.fragment)) not in anchors:
                 raise ManualInvalid(f"{name} links to {url.geturl()}, but the anchor does not exist")
-
-
-def check_redirects(sources: Sources) -> None:
-    """Raise ManualInvalid if a redirect hides a page or heading, is never followed, or has no target."""
-    for name, targets in sources.redirects.items():
-        if WHOLE_PAGE not in targets and not has_url(sources, name):
-            raise ManualInvalid(f"{REDIRECTS_FILE} needs a line for the removed page {name}")
-        for anchor, target in targets.items():
-            url = f"{name}#{anchor}" if anchor else name
-            if has_url(sources, url):
-                raise ManualInvalid(f"{REDIRECTS_FILE} redirects {url}, which still exists")
-            if not has_url(sources, target):
-                raise ManualInvalid(f"{REDIRECTS_FILE} redirects to {target}, which does not exist")
-
-
-def has_url(sources: Sources, url: str) -> bool:
-    """Return whether the site has a page or heading at this URL, without following a redirect."""
-    name, _, anchor = url.partition("#")
-    path = next((path for path in sources.pages if format_file_name(path) == name), None)
-    if path is None:
-        return False
-    return not anchor or any(section.anchor == anchor for section in render_page(sources.read_text(path)).sections)

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from strongroom_node.cli.manual_links import list_manual_files
-from strongroom_node.manual.redirects import REDIRECTS_FILE
 
 pytestmark = pytest.mark.integration
 
@@ -86,9 +85,8 @@ def test_wheel_holds_the_deployment_files(wheel: zipfile.ZipFile) -> None:
     assert {Path(name.removeprefix(DEPLOY)) for name in wheel.namelist() if name.startswith(DEPLOY)} == in_tree
 
 
-def test_wheel_contains_the_manual_pages_and_their_redirects(wheel: zipfile.ZipFile) -> None:
+def test_wheel_contains_the_manual_pages(wheel: zipfile.ZipFile) -> None:
     expected = {f"{DOCS}{path.relative_to(PROJECT / 'docs')}" for path in list_manual_files(PROJECT / "docs")}
-    expected.add(f"strongroom_node/{REDIRECTS_FILE}")
     assert {name for name in wheel.namelist() if name.startswith(DOCS)} == expected
 
 

@@ -10,7 +10,6 @@ from typing import Final
 
 from strongroom_node.manual.navigation import Entry, build_navigation, is_listed, read_title
 from strongroom_node.manual.page import Page, convert_link, render_page
-from strongroom_node.manual.redirects import WHOLE_PAGE
 from strongroom_node.manual.sources import ROOT, Sources
 
 _THEME: Final = Path(__file__).with_name("theme")
@@ -36,15 +35,11 @@ def render_site(sources: Sources, first_name: str = "") -> Iterator[tuple[str, b
         html = frame.substitute(
             title=escape(read_title(path, sources.pages[path])),
             root=root,
-            redirects=escape(json.dumps(sources.redirects.get(format_file_name(path), {}))),
             navigation=_format_navigation(navigation, path, root),
             content=page.html,
             outline=_format_outline(page),
         )
         yield format_file_name(path), html.encode()
-    for name, targets in sources.redirects.items():
-        if WHOLE_PAGE in targets:
-            yield name, _format_moved_page(frame, name, targets).encode()
     listed_pages = {path: page for path, page in pages.items() if is_listed(path)}
     yield "assets/index.js", _format_search_index(listed_pages, sources.pages.get(_TASKS, "")).encode()
 
@@ -52,19 +47,6 @@ def render_site(sources: Sources, first_name: str = "") -> Iterator[tuple[str, b
 def format_file_name(path: Path) -> str:
     """Return the name of a source's file in the site."""
     return convert_link(path.relative_to(ROOT).as_posix())
-
-
-def _format_moved_page(frame: Template, name: str, targets: Mapping[str, str]) -> str:
-    """Format the file of a removed page. Its link is for a reader without JavaScript."""
-    root = "../" * name.count("/")
-    return frame.substitute(
-        title="Moved",
-        root=root,
-        redirects=escape(json.dumps(targets)),
-        navigation="",
-        content=f'<p>This page has <a href="{root}{escape(targets[WHOLE_PAGE])}">moved</a>.</p>',
-        outline="",
-    )
 
 
 def _format_navigation(entries: Iterable[Entry], current: Path, root: str) -> str:

@@ -6,7 +6,6 @@ from typing import Final, NamedTuple
 
 from strongroom_node.cli.manual_links import list_manual_files, list_release_pages, relocate_links
 from strongroom_node.manual.api import API, build_api_page, list_apis
-from strongroom_node.manual.redirects import REDIRECTS_FILE, Redirects, parse_redirects
 
 ROOT: Final = Path("/")
 """The root of the site. The paths of sources are below it, and do not refer to the file system."""
@@ -19,7 +18,6 @@ class Sources(NamedTuple):
     images: dict[Path, bytes]
     apis: dict[Path, API]
     """The generated pages, of which `pages` has only the title."""
-    redirects: Redirects
 
     def read_text(self, path: Path) -> str:
         """Return the complete text of a page. Raises ManualInvalid."""
@@ -41,9 +39,7 @@ def read_files(project: Path) -> Sources:
         for path in list_manual_files(project / name)
     }
     destinations |= {path: ROOT / path.relative_to(project) for path in list_release_pages(project)}
-    redirects_path = project / REDIRECTS_FILE
-    redirects = parse_redirects(redirects_path.read_text("utf-8")) if redirects_path.exists() else {}
-    sources = Sources({}, {}, {}, redirects)
+    sources = Sources({}, {}, {})
     for path, destination in destinations.items():
         if path.suffix == ".md":
             sources.pages[destination] = relocate_links(path, destinations, project)

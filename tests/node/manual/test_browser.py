@@ -44,21 +44,6 @@ def test_search_finds_a_setting_without_contacting_another_host(context, server,
     assert not tab.problems
 
 
-@pytest.mark.parametrize("source", ["file", "server"])
-def test_links_to_moved_pages_and_sections_are_redirected(context, server, source):
-    root = f"{SITE.as_uri()}/" if source == "file" else f"{server.address}/ui/manual/"
-    targets = {
-        "troubleshooting/all-nodes-lost.html": "operations/recover.html#all-nodes-are-gone",
-        "concepts/seals-and-keys.html#choose-a-seal": "reference/seals.html#choose-a-seal",
-        "SECURITY.html#fixed-in-070": "release-notes/0.7.0.html#security-fixes",
-    }
-    page = context.new_page()
-    for old_url, new_url in targets.items():
-        page.goto(root + old_url)
-        page.wait_for_url(root + new_url)
-        expect(page.locator(":target")).to_be_visible()
-
-
 def test_ui_links_to_the_manual_which_does_not_share_its_origin(context, server):
     tab = Tab(context, server.address)
     tab.log_in(server.token)

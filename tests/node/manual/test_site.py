@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from docs.generator.site import PROJECT, check_anchors, check_link_targets, check_navigation, check_redirects
+from docs.generator.site import PROJECT, check_anchors, check_link_targets, check_navigation
 from strongroom_node.manual.markdown import ManualInvalid
 from strongroom_node.manual.navigation import Entry, build_navigation
 from strongroom_node.manual.page import render_page
@@ -58,33 +58,6 @@ def test_navigation_is_built_from_the_index_page_and_omits_decision_records(tmp_
     assert b'href="b/index.html">y<' in files["index.html"]
     assert b"Why" in files["design/1.html"]
     assert b"Why" not in files["assets/index.js"]
-
-
-def test_moved_page_leads_to_its_successor_and_is_in_neither_the_navigation_nor_the_search(tmp_path):
-    pages = {"README.md": "# Manual\n## One\n[b](b.md)", "redirects.txt": "a/former.md b.md", "b.md": "# B"}
-    sources = stage(tmp_path, {f"docs/{name}": text for name, text in pages.items()})
-    check_navigation(sources)
-    check_redirects(sources)
-    files = dict(render_site(sources))
-    assert b'<a href="../b.html">moved' in files["a/former.html"]
-    assert b"former" not in files["index.html"] + files["assets/index.js"]
-
-
-@pytest.mark.parametrize(
-    ("line", "message"),
-    [
-        ("old.md", "an old and a new page"),
-        ("old a.md", "an old and a new page"),
-        ("old.md absent.md", "does not exist"),
-        ("old.md a.md#absent", "does not exist"),
-        ("old.md#one a.md", "a line for the removed page"),
-        ("a.md a.md#one", "still exists"),
-        ("a.md#one a.md", "still exists"),
-    ],
-)
-def test_invalid_redirect_fails_the_build(tmp_path, line, message):
-    with pytest.raises(ManualInvalid, match=message):
-        check_redirects(stage(tmp_path, {"docs/a.md": "# A\n## One", "docs/redirects.txt": line}))
 
 
 def test_page_missing_from_the_navigation_fails_the_build(tmp_path):

@@ -88,7 +88,7 @@ RULES = (
         "integration",
         FAST,
         "packaging/test_quoted_messages.py packaging/test_design_documents.py packaging/test_locks.py"
-        " packaging/test_wheel.py node/manual/test_redirects.py"
+        " packaging/test_wheel.py"
         " node/core/test_reads_that_write.py node/server/test_startup_imports.py node/system/test_tool_access.py",
     ),
     Rule("costly", is_costly),

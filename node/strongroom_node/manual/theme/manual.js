@@ -1,4 +1,4 @@
-// The behavior of a page: redirects, the search box, the menu on a phone, links to headings, and buttons that copy code.
+// The behavior of a page: the search box, the menu on a phone, links to headings, and buttons that copy code.
 
 const RESULTS_MAX = 12;
 const EXCERPT_CHARACTERS = 170;
@@ -51,17 +51,6 @@ async function showResults() {
 	results.replaceChildren(...(links.length ? links : [create("p", {}, message)]));
 	results.hidden = !query;
 }
-
-/** Leave for the new location of this page or of the requested section, if docs/redirects.txt has one. */
-function followRedirect() {
-	const targets = new Map(Object.entries(JSON.parse(document.documentElement.dataset.redirects)));
-	const pageTarget = targets.get("");
-	const target = targets.get(location.hash.slice(1)) ?? (pageTarget && pageTarget.split("#")[0] + location.hash);
-	if (target) location.replace(root + target);
-}
-
-followRedirect();
-addEventListener("hashchange", followRedirect);
 
 input.addEventListener("focus", showResults);
 input.addEventListener("input", showResults);
