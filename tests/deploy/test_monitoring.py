@@ -209,7 +209,7 @@ def test_prometheus_scrapes_over_tls_and_notices_a_stopped_node(tmp_path):
 
 
 def test_table_of_renamed_log_events_has_complete_rows_of_known_releases():
-    header, *rows = csv.reader((DEPLOY / "monitoring/renamed-log-events.csv").read_text().splitlines(), strict=True)
+    header, *rows = csv.reader((PROJECT / "release-notes/renamed-log-events.csv").read_text().splitlines(), strict=True)
     assert header == ["release", "kind", "old", "new", "applies to"]
     for release, kind, old, new, _ in rows:
         assert (PROJECT / f"release-notes/{release}.md").exists()

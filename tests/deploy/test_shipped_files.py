@@ -16,9 +16,7 @@ FILES_BY_TEST = {
     "deploy/orchestrators/test_helm_takeover.py": "helm/values-takeover.yml helm/values-recovery.yml helm/recovery.hcl",
     "deploy/test_host_updates.py": "systemd/needrestart.conf",
     "deploy/test_container.py": "container/Containerfile container/entrypoint.sh container/healthcheck.sh",
-    "deploy/test_monitoring.py": """
-        monitoring/prometheus.yml monitoring/rules.yml monitoring/rules_test.yml monitoring/renamed-log-events.csv
-    """,
+    "deploy/test_monitoring.py": "monitoring/prometheus.yml monitoring/rules.yml monitoring/rules_test.yml",
     "deploy/test_new_cluster.py": """
         systemd/install.sh systemd/server.hcl systemd/strongroom.service systemd/strongroom-diagnose systemd/sysusers.conf
     """,
