@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from support.harness.node import running_node
-from support.samples.stored import has_all
+from support.samples.stored import has_all, replace_changed_defaults
 from support.servers.released import ReleaseMissing, unpack
 
 from strongroom_cluster.autopilot import AutopilotConfig
@@ -62,7 +62,7 @@ async def test_records_of_the_first_release_return_the_recorded_responses(old):
         operation = "update" if "given" in expected else "read"
         answer = await old.request(operation, path.strip(), **expected.get("given", {}))
         found = json.loads(msgspec.json.encode(answer.data) if answer.raw is None else answer.raw.body)
-        if not has_all(found, expected.get("data", expected.get("raw"))):
+        if not has_all(found, replace_changed_defaults(expected.get("data", expected.get("raw")))):
             differs[path] = (expected, found)
     assert differs == {}
 

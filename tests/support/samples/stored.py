@@ -259,10 +259,12 @@ def insert_ids(body, ids):
 
 
 def replace_changed_defaults(recorded):
-    """Return recorded responses with the one value that this version returns differently on purpose.
+    """Return recorded responses with the values that this version returns differently on purpose.
 
     Up to 0.9.0, a PKI role read `not_after_bound=permit` by default. Writing that value lets `not_after` exceed
     `max_ttl`, so a role that is read and written back would lose its limit. No recorded role has chosen the value.
+
+    Up to 0.9.0, `user_lockout_config` also returned the keys of the request. It has only Vault's names.
     """
     if isinstance(recorded, list):
         return list(map(replace_changed_defaults, recorded))
@@ -271,6 +273,8 @@ def replace_changed_defaults(recorded):
     replaced = {name: replace_changed_defaults(value) for name, value in recorded.items()}
     if replaced.get("not_after_bound") == "permit":
         replaced["not_after_bound"] = "max-ttl-limited"
+    if "lockout_threshold" in (lockout := replaced.get("user_lockout_config", {})):
+        lockout["user_lockout_threshold"] = int(lockout.pop("lockout_threshold"))
     return replaced
 
 

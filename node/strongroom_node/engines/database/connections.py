@@ -118,9 +118,10 @@ _RESPONSE_FIELDS: Final = (
     "verify_connection",
     "disable_automated_rotation",
     "skip_static_role_import_rotation",
+    "rotation_period",
+    "rotation_schedule",
+    "rotation_window",
 )
-_ROTATION_FIELDS: Final = ("rotation_period", "rotation_schedule", "rotation_window")
-"""Fields that a read returns twice: at the top level like Vault, and in `connection_details` like earlier releases."""
 _DETAIL_FIELDS: Final = tuple(
     name
     for name in FIELDS
@@ -138,7 +139,7 @@ def describe_connection(config: Config) -> dict[str, Any]:
     if config.written_username != "":
         details["username"] = config.written_username or config.username
     return {
-        **{name: getattr(config, name) for name in (*_RESPONSE_FIELDS, *_ROTATION_FIELDS)},
+        **{name: getattr(config, name) for name in _RESPONSE_FIELDS},
         "connection_details": describe_details(config) if config.is_external else with_whole_seconds(details),
         "plugin_version": config.external_version,
         "rotation_policy": "",

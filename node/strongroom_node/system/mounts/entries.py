@@ -149,9 +149,7 @@ def _describe_config(mount: Mount) -> dict[str, Any]:
         },
     }
     if config.user_lockout:
-        # Vault returns only the `user_lockout_*` keys. The stored keys are returned too,
-        # because earlier releases returned them and clients may still read them.
-        settings["user_lockout_config"] = {**config.user_lockout, **describe_lockout(config.user_lockout)}
+        settings["user_lockout_config"] = describe_lockout(config.user_lockout)
     if mount.is_auth:
         settings["token_type"] = config.token_type or "default-service"
     return settings

@@ -89,7 +89,7 @@ async def test_lockout_settings_are_merged_and_read_back_as_numbers(node, path):
         "user_lockout_disable": True,
     }
     assert expected.items() <= (await node.request("read", path)).data.items()
-    assert expected.items() <= (await node.request("read", "sys/auth/up")).data["config"]["user_lockout_config"].items()
+    assert (await node.request("read", "sys/auth/up")).data["config"]["user_lockout_config"] == expected
     await node.request("update", path, user_lockout_config={"lockout_duration": "system"})
     assert (await node.request("read", path)).data["user_lockout_duration"] == 0
 

@@ -196,9 +196,9 @@ async def test_repeated_root_creds_reads_do_not_postpone_the_root_rotation(root_
 async def test_rotation_period_replaces_the_rotation_schedule(root_node):
     await root_node.request("update", "database/config/pg", rotation_schedule="0 3 1 1 *", rotation_window="1h")
     await root_node.request("update", "database/config/pg", rotation_period="24h")
-    details = (await root_node.request("read", "database/config/pg")).data["connection_details"]
-    assert details["rotation_period"] == 86400
-    assert not details.keys() & {"rotation_schedule", "rotation_window"}
+    data = (await root_node.request("read", "database/config/pg")).data
+    assert (data["rotation_period"], data["rotation_schedule"], data["rotation_window"]) == (86400, "", 0)
+    assert "rotation_period" not in data["connection_details"]
     both = {"rotation_period": "24h", "rotation_schedule": "0 3 1 1 *"}
     assert "mutually exclusive" in str(await root_node.expect_error("update", "database/config/pg", **both))
 

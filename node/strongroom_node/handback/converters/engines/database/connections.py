@@ -34,7 +34,7 @@ _CONFIG: Final = Layout(
         "replaced_password_hash": "writing its first password again overwrites the rotated root password",
     },
 )
-_OWN_DETAILS: Final = ("end_sessions", "reassign_to", "hide_root", "moved_from", *ROOT_ROTATION_CHANGES)
+_OWN_DETAILS: Final = ("end_sessions", "reassign_to", "hide_root", "moved_from")
 """Settings that a read shows among the `connection_details`, but that no plugin of the target has."""
 
 
