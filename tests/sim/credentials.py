@@ -22,9 +22,9 @@ from support.harness.tokens import DAY, LIMITS, TokenHarness
 
 from strongroom_node.expiration.tasks import build_task_key, decode_task
 from strongroom_node.lease_index import lease as lease_module
-from strongroom_node.lease_index import time_slices
 from strongroom_node.lease_index.index import build_records
 from strongroom_node.lease_index.lease import PendingCreation, decode_lease
+from strongroom_node.lease_index.time_slices import TimeSliceRateLimiter
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import Task
@@ -423,7 +423,7 @@ def run_schedule(rng, steps=60):
     world = World(rng)
     with (
         patch.object(lease_module, "random_base62", lambda length: f"{next(world.numbers):0{length}}"),
-        patch.object(time_slices, "SLICE_INTERVAL_SECONDS", 0.0),  # real time, which the simulation does not wait for
+        patch.object(TimeSliceRateLimiter.__init__, "__defaults__", (0.0,)),  # do not wait in real time between slices
     ):
         asyncio.run(world.run(steps))
     return world

@@ -151,7 +151,7 @@ async def test_corruption_within_an_earlier_collection_does_not_discard_later_re
 @pytest.mark.parametrize("segment_bytes", [1, 1 << 20])
 async def test_corrupt_write_is_logged_and_loses_no_other_record(core, monkeypatch, segment_bytes):
     errors = []
-    monkeypatch.setattr(collector._log, "error", lambda event, **_: errors.append(event), raising=False)
+    monkeypatch.setattr(collector._log, "error", lambda event, **_: errors.append(event))
     spool = core.create_worker_spool()
     spool._segment_bytes = segment_bytes
     append(spool, 0, 1, 2)

@@ -82,7 +82,7 @@ async def test_unreachable_receiver_blocks_no_request_and_catches_up_later(node)
 
 
 async def test_disabled_device_receives_the_records_that_wait_for_its_next_delivery(node, tmp_path, monkeypatch):
-    monkeypatch.setattr(manager, "FINAL_DELIVERY_SECONDS", 600, raising=False)
+    monkeypatch.setattr(manager, "FINAL_DELIVERY_SECONDS", 600)
     monkeypatch.setattr(manager, "MAINTENANCE_INTERVAL_SECONDS", 0.01)
     await enable_device(node, file_path=f"{tmp_path}/a.log")
     await wait_until_delivered(node)

@@ -68,7 +68,7 @@ async def load_first_rule(writer, reader):
 async def test_recent_changes_are_loaded_without_a_scan(stores, monkeypatch):
     writer, reader = stores
     await load_first_rule(writer, reader)
-    monkeypatch.delattr(StorageView, "table")
+    monkeypatch.delattr(StorageView, "load_records")
     await asyncio.gather(writer.put(create_rule("a")), writer.put(create_rule("b")), writer.delete("first"))
     await writer.configure(msgspec.structs.replace(reader.get_config(), rate_limit_exempt_paths=()))
     assert sorted(reader.list_names()) == ["a", "b"]

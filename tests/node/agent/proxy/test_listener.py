@@ -280,7 +280,7 @@ async def test_tls_connection_takes_little_memory_and_responds_after_a_half_clos
 
 
 async def test_bodies_in_flight_share_a_budget(app, monkeypatch):
-    monkeypatch.setattr(connection, "BODIES_BYTES_MAX", 0, raising=False)
+    monkeypatch.setattr(connection, "BODIES_BYTES_MAX", 0)
     release = asyncio.Event()
 
     async def hold(request):

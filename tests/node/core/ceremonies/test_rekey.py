@@ -355,7 +355,7 @@ async def test_rekey_completes_if_its_client_disconnects(unsealed, monkeypatch):
         submitted.set()
         return future
 
-    monkeypatch.setattr(log, "submit", submit_slowly, raising=False)
+    monkeypatch.setattr(log, "submit", submit_slowly)
     client = asyncio.ensure_future(submit_shares(unsealed, nonce, completed["keys"][1], step="rekey/verify"))
     await asyncio.wait_for(submitted.wait(), 60)
     client.cancel()
@@ -376,7 +376,7 @@ async def test_rekey_whose_commit_is_rejected_changes_nothing(unsealed, monkeypa
     def reject():
         raise LogBusy("too many writes wait")
 
-    monkeypatch.setattr(log, "admit", reject, raising=False)
+    monkeypatch.setattr(log, "admit", reject)
     with pytest.raises(LogBusy):
         await submit_shares(unsealed, nonce, *unsealed.keys[:3])
     monkeypatch.undo()
