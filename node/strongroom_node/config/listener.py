@@ -429,7 +429,7 @@ def resolve_certificate_decoders(listener: ListenerConfig) -> tuple[str, ...]:
 def iter_certificate_header_warnings(listener: ListenerConfig) -> Iterator[str]:
     """Yield a warning if the certificate header admits no client.
 
-    It is not an error, because earlier releases start with any values.
+    It is not an error, because Vault starts with any values.
     """
     if not (
         listener.x_forwarded_for_client_cert_header

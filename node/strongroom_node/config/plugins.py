@@ -27,7 +27,7 @@ PARAMETERS: Final = {
 
 
 def decode_plugin(block: Block, collector: NoticeCollector) -> PluginBinary | None:
-    """Decode one stanza. An unusable one causes a notice and returns None, because earlier releases accept any."""
+    """Decode one stanza. An unusable one causes a notice and returns None, because Vault ignores all of them."""
     try:
         return _decode_binary(block.labels, block.body, collector)
     except HCLError as error:

@@ -87,8 +87,9 @@ def decode_telemetry(body: ObjectValue, collector: NoticeCollector) -> Telemetry
     if not 1 <= telemetry.num_lease_metrics_buckets <= 10_000:
         raise HCLError(body.position, "num_lease_metrics_buckets must be from 1 to 10000")
     for name in _SINK_SETTINGS:
-        # Not an error, because earlier releases start with any address.
         if getattr(telemetry, name) and _parse_sink_address(telemetry, name) is None:
+            if name == "dogstatsd_addr":  # Vault does not start with this one, and only logs the others
+                raise HCLError(body.position, "dogstatsd_addr must be HOST:PORT or unix://PATH")
             collector.warn(f"{name} of telemetry is not HOST:PORT, so it receives no metrics", body.position)
     if telemetry.dogstatsd_tags and not telemetry.dogstatsd_addr:
         collector.warn("dogstatsd_tags of telemetry has no effect without dogstatsd_addr", body.position)

@@ -5,6 +5,7 @@ from urllib.parse import urlsplit
 
 import structlog
 
+from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.registration.publisher import StatePublisher
@@ -27,13 +28,28 @@ def create_state_reader(core: Core) -> Callable[[], ServiceState]:
     return read
 
 
+def check_registrations(config: ServerConfig, environ: Mapping[str, str]) -> None:
+    """Raise ConfigInvalid if there is no address to publish or no pod to label. Vault does not start then either."""
+    for kind, settings in config.service_registration.items():
+        if settings.get("disable_registration"):
+            continue
+        try:
+            endpoint = _parse_endpoint(config.api_addr)
+            if kind == "kubernetes":
+                create_registration(kind, settings, endpoint, environ)
+        except ValueError as error:
+            raise ConfigInvalid(f'service_registration "{kind}": {error}; correct that, or remove the stanza') from None
+
+
 def create_publishers(
     config: ServerConfig, read_state: Callable[[], ServiceState], environ: Mapping[str, str]
 ) -> Iterator[tuple[str, StatePublisher]]:
     """Yield the type and the `StatePublisher` of each `service_registration` stanza.
 
-    An unusable stanza is logged instead of aborting startup, because the first release accepted any stanza.
+    Unusable settings of the connection to Consul are only logged, because Vault starts with an unreadable CA file too.
+    Raises ConfigInvalid.
     """
+    check_registrations(config, environ)
     for kind, settings in config.service_registration.items():
         if settings.get("disable_registration"):
             continue

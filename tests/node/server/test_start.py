@@ -148,16 +148,14 @@ def test_server_is_registered_in_consul_while_it_runs(start, tmp_path):
         assert fake.services == {}
 
 
-def test_invalid_service_registration_is_reported_and_the_server_starts(start, tmp_path):
-    """The first release started with any such stanza, and warned that it had no effect."""
+def test_kubernetes_registration_outside_a_pod_stops_the_start(start, tmp_path):
     (tmp_path / "server.hcl").write_text(
         'storage "inmem" {}\nlistener "tcp" { address = "127.0.0.1:0" tls_disable = true }\n'
         'api_addr = "http://one:8200"\nservice_registration "kubernetes" {}\n'
     )
     server = start("-config=server.hcl")
-    server.wait_for("namespace or VAULT_K8S_NAMESPACE must be set")
-    server.wait_for("Vault server started!")
-    assert server.terminate() == 0
+    assert server.finish() == 1
+    assert "namespace or VAULT_K8S_NAMESPACE must be set" in server.output
 
 
 def test_address_in_use_is_reported_and_exits_with_1(start):

@@ -6,7 +6,7 @@ import pytest
 
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.telemetry import TelemetryConfig, build_sink_settings, decode_telemetry
-from strongroom_node.hcl import parse
+from strongroom_node.hcl import HCLError, parse
 from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, MetricReading, Metrics
 from strongroom_node.telemetry.series import RING_SIZE
 from strongroom_node.telemetry.statsd import DATAGRAM_BYTES_MAX, StatsdEncoder, pack_datagrams
@@ -132,3 +132,9 @@ def test_sink_has_a_valid_address_or_causes_a_warning(text, address):
     sinks = build_sink_settings(decode_telemetry(parse(text), collector), "h")
     assert [sink.address for sink in sinks] == ([address] if address else [])
     assert [notice.text.split()[0] for notice in collector.notices] == ([] if address else text.split()[:1])
+
+
+@pytest.mark.parametrize("address", ["stats", "udp://stats:8125", "unix://"])
+def test_invalid_dogstatsd_address_is_rejected(address):
+    with pytest.raises(HCLError, match="dogstatsd_addr must be HOST:PORT"):
+        decode_telemetry(parse(f'dogstatsd_addr = "{address}"'), NoticeCollector("server.hcl"))

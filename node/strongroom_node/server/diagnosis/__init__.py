@@ -12,6 +12,7 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis import external, host_updates, key_exchange, machine, network, self_init
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.plan import load_server_plan
+from strongroom_node.server.registrations import check_registrations
 from strongroom_node.server.unit_status import read_watchdog_seconds
 
 CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], str]]] = {
@@ -36,6 +37,7 @@ def diagnose(paths: Sequence[str], environ: Mapping[str, str], skipped: Collecti
     try:
         plan = load_server_plan(ServerOptions(config_paths=tuple(paths)), environ)
         read_watchdog_seconds(environ)
+        check_registrations(plan.config, environ)
     except ConfigInvalid as error:
         findings = [failure("configuration", str(error), "Correct this error. It prevents the server from starting.")]
         return findings + [warning("configuration", detail) for detail in error.details if detail.startswith("warning")]
