@@ -43,7 +43,7 @@ def hosts(tmp_path):
 def test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_client(hosts):
     workstation, *nodes = hosts
     load = Load(workstation, workstation.path("/root/client-ca.pem"), workstation.run("strongroom print token").strip())
-    forward, back = read_steps(RELEASE_NOTES, "Switch from a virtual environment")
+    forward, back = read_steps(PAGE.with_name("install.md"), "Switch from a virtual environment")
 
     def follow(heading, page=UPGRADE_PAGE):
         (step,) = read_steps(page, heading)

@@ -48,6 +48,7 @@ _KEYS_BY_FILE = {
     },
     "deploy/test_upgrade.py": {
         "test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_client": [
+            "operations/install: /opt/strongroom/",
             "operations/root-ca",
             "operations/upgrade",
             "reference/upgrades",
