@@ -25,6 +25,7 @@ FILES_BY_TEST = {
     "deploy/test_supervision.py": """
         systemd/strongroom-backup.service systemd/strongroom-backup.sh systemd/strongroom-backup.timer
     """,
+    "interop/terraform/test_example.py": "terraform/former_example.tf",
     "interop/terraform/test_teams.py": "terraform/main.tf terraform/people.tf terraform/applications.tf",
     "interop/terraform/test_teams_file.py": """
         terraform/declaration/main.tf terraform/declaration/checks.tf terraform/declaration/yaml.tf
