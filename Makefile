@@ -190,11 +190,11 @@ ui: $(READY) ## Test the web UI in a browser (needs Chromium); see also `make li
 screenshot: $(READY)
 	@PYTHONPATH=tests $(BIN)/python docs/screenshot.py $(ARGS)
 
-PROMISE_TESTS := $(addprefix tests/,compat/test_releases.py compat/test_stored.py compat/test_struct_fields.py node/sdk/test_released_names.py)
+PROMISE_TESTS := $(addprefix tests/,compat/test_releases.py compat/test_stored.py compat/test_struct_fields.py)
 
 # GATE=1 omits the tests, which other stages run, and opens only the latest of the shared recordings' data.
 .PHONY: promises
-promises: $(READY) ## Check the interfaces and stored data of earlier releases (also those in ../shared/promises, if it exists)
+promises: $(READY) ## Check the latest release's interfaces and every release's data (also those in ../shared/promises, if it exists)
 	@$(if $(GATE),,$(BIN)/pytest -rs $(ARGS) $(PROMISE_TESTS))
 	@if test -d "$(SHARED)/promises"; then $(BIN)/python tests/compat/promises.py $(if $(GATE),--latest-data) "$(SHARED)/promises"; fi
 

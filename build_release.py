@@ -45,7 +45,6 @@ def declare_release(version: str) -> None:
         raise SystemExit(obstacle)
     require_release_run(PROJECT)
     print(run(sys.executable, "tests/vectors/make_release.py", version, "HEAD"), end="")
-    run(sys.executable, "tests/support/suites/sdk_names.py")
     path = Path(build_version.__file__)
     text = path.read_text()
     for name, value in (("RELEASE", version), ("RELEASE_SOURCE_SHA256", build_version.hash_source(PROJECT))):

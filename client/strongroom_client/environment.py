@@ -29,7 +29,3 @@ def is_true(environment: Mapping[str, str], name: str) -> bool:
     if value in TRUE_WORDS:
         return True
     raise SettingsInvalid(f"could not parse VAULT_{name}: invalid boolean value")
-
-
-# Kept for programs that use the names of release 0.4.0.
-variable = get_variable

@@ -105,7 +105,3 @@ class MountCache:
         mount = Mount(path[:start] + mount_path, kind, is_kv2)
         self._mounts[mount.path] = (mount, self._session.clock.monotonic() + CACHE_TTL_SECONDS)
         return mount
-
-
-# Kept for programs that use the names of release 0.4.0.
-CACHE_SECONDS = CACHE_TTL_SECONDS

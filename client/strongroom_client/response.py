@@ -180,7 +180,3 @@ def extract_errors(response: Response) -> tuple[list[str], bool]:
 
 def _coerce_integer(value: Any) -> int:
     return value if isinstance(value, int) else 0
-
-
-# Kept for programs that use the names of release 0.4.0.
-WRAPPED = _WRAPPED_RESPONSE_MESSAGE

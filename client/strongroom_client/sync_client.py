@@ -401,8 +401,3 @@ def _read_response(response: http.client.HTTPResponse) -> Response:
     if response.length:  # `read` with a size does not raise if the body is shorter than its Content-Length
         raise ResponseInvalid("the server's response is truncated")
     return Response(response.status, dict(response.headers.items()), body)
-
-
-# Kept for programs that use the names of release 0.4.0.
-UPLOAD_BYTES = UPLOAD_CHUNK_BYTES
-WRAP = WRAP_PATH

@@ -294,7 +294,3 @@ class _WatchBatch:
         for entry in list(self.entries.values()):
             if entry.state is not WatchState.DENIED:
                 entry.fall_back()
-
-
-# Kept for programs that use the names of release 0.4.0.
-STABLE_SECONDS = BACKOFF_RESET_SECONDS

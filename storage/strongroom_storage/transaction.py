@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 from strongroom_storage import listing
 from strongroom_storage.backend import Seek
 from strongroom_storage.crypto.frame import OVERHEAD_BYTES
-from strongroom_storage.deprecation import add_deprecated_aliases
 from strongroom_storage.entry import (
     BODY_OFFSET,
     NAMESPACE_PREFIX,
@@ -226,8 +225,3 @@ class Transaction:
     def _require_open(self) -> None:
         if not self._state.is_open:
             raise TransactionClosed("a transaction can be used only inside its with block")
-
-
-add_deprecated_aliases(
-    Transaction, get_checked="get_cached", put_checked="put_cached", at="for_view", unapplied="list_unapplied_keys"
-)

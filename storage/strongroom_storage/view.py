@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from strongroom_storage import listing
 from strongroom_storage.crypto.frame import OVERHEAD_BYTES
-from strongroom_storage.deprecation import add_deprecated_aliases
 from strongroom_storage.entry import BODY_OFFSET, encode_key, read_record_index
 from strongroom_storage.transaction import Transaction
 
@@ -35,10 +34,6 @@ class PrefixState(NamedTuple):
 
     store_replacement_count: int
     indexes: Mapping[bytes, bytes]
-
-
-add_deprecated_aliases(DecodedRecord, store="store_replacement_count", changed="modify_index")
-add_deprecated_aliases(PrefixState, store="store_replacement_count")
 
 
 class StorageView:
@@ -197,14 +192,3 @@ class StorageView:
     def __repr__(self) -> str:
         """Show the prefix."""
         return f"<StorageView {self.prefix}>"
-
-
-add_deprecated_aliases(
-    StorageView,
-    all_read="is_format_readable",
-    forget="evict",
-    get_checked="get_cached",
-    index_of="get_modify_index",
-    table="load_records",
-    within="sub_view",
-)

@@ -1,5 +1,6 @@
-"""Check that this build keeps what earlier releases offered and stored: `python promises.py [--latest-data] FOLDER`.
+"""Check that this build keeps the latest release's interfaces, and opens every release's data.
 
+Usage: `python promises.py [--latest-data] FOLDER`.
 FOLDER holds the checkers `surface.py` and `stored.py`, and a folder of recordings for each release, named after its commit.
 The PostgreSQL part uses the installed server, or else the unpacked Debian package. With `CI=true` it must run.
 """
@@ -80,8 +81,11 @@ def main() -> int:
     stored = load_checker(folder / "stored.py")
     provide_postgresql(stored)
     expect_changed_defaults(stored)
-    print(f"-- {', '.join(release.name for release in releases)}: routes, fields, commands, settings", flush=True)
-    recordings = [release / "surface.json" for release in releases]
+    with_interfaces = select_latest([release for release in releases if (release / "surface.json").exists()])
+    print(
+        f"-- {', '.join(release.name for release in with_interfaces)}: routes, fields, commands, settings", flush=True
+    )
+    recordings = [release / "surface.json" for release in with_interfaces]
     surface = [sys.executable, "-B", folder / "surface.py", "check", "--ours", BINARY, "--released", *recordings]
     surface_status = subprocess.call(surface)
     if options.latest_data:

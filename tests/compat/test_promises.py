@@ -48,7 +48,8 @@ def postgresql_programs(): return "installed"
 def compare(before, after, where): return 0, 0
 def check(_command, folders): print("stored", *(folder.name for folder in folders)); return {status}
 """
-COMMITS = sorted([FIRST, RELEASE_COMMITS["0.6.0"], LATEST])
+WITH_INTERFACES = sorted([RELEASE_COMMITS["0.6.0"], LATEST])
+COMMITS = sorted([FIRST, *WITH_INTERFACES])
 
 
 def run_promises(folder, monkeypatch, commits, *options, surface_status=0, stored_status=0):
@@ -56,7 +57,9 @@ def run_promises(folder, monkeypatch, commits, *options, surface_status=0, store
     (folder / "stored.py").write_text(STORED_CHECKER.format(status=stored_status))
     for commit in commits:
         (folder / commit).mkdir()
-        (folder / commit / "surface.json").touch()
+        (folder / commit / "answers.json").touch()
+        if commit != FIRST:
+            (folder / commit / "surface.json").touch()
     monkeypatch.setattr("sys.argv", ["promises.py", *options, str(folder)])
     monkeypatch.setattr("sys.dont_write_bytecode", True)
     return promises.main()
@@ -64,19 +67,19 @@ def run_promises(folder, monkeypatch, commits, *options, surface_status=0, store
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    ("commits", "options", "opened"),
+    ("commits", "options", "compared", "opened"),
     [
-        (COMMITS, [], COMMITS),
-        (COMMITS, ["--latest-data"], [LATEST]),
-        ([*COMMITS, "unknown"], ["--latest-data"], [*COMMITS, "unknown"]),
+        (COMMITS, [], [LATEST], COMMITS),
+        (COMMITS, ["--latest-data"], [LATEST], [LATEST]),
+        ([*COMMITS, "unknown"], ["--latest-data"], [*WITH_INTERFACES, "unknown"], [*COMMITS, "unknown"]),
     ],
 )
-def test_one_inspection_covers_all_releases_and_only_a_known_latest_one_limits_the_data(
-    tmp_path, monkeypatch, capfd, commits, options, opened
+def test_interfaces_of_the_latest_known_release_and_data_of_all_releases_are_checked(
+    tmp_path, monkeypatch, capfd, commits, options, compared, opened
 ):
     assert run_promises(tmp_path, monkeypatch, commits, *options) == 0
     lines = [line.split() for line in capfd.readouterr().out.splitlines() if not line.startswith("--")]
-    assert lines == [["surface", *commits], ["stored", *opened]]
+    assert lines == [["surface", *compared], ["stored", *opened]]
 
 
 @pytest.mark.integration

@@ -1,4 +1,4 @@
-"""Each release's data directory and snapshot open with the same contents, and its interfaces remain.
+"""Each release's data directory and snapshot open with the same contents, and the latest one's interfaces remain.
 
 `tests/vectors/make_release.py` recorded them with the release's own code.
 """
@@ -8,7 +8,6 @@ import json
 import tarfile
 import time
 from contextlib import asynccontextmanager
-from functools import cache
 from pathlib import Path
 
 import msgspec
@@ -24,11 +23,16 @@ from support.suites.interfaces import list_local_interfaces, list_routes, parse_
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 
-RELEASES = sorted(Path(__file__).parents[1].joinpath("vectors/releases").iterdir())
+RELEASES = sorted(
+    Path(__file__).parents[1].joinpath("vectors/releases").iterdir(), key=lambda path: [*map(int, path.name.split("."))]
+)
 
-pytestmark = [pytest.mark.integration, pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)]
+pytestmark = pytest.mark.integration
 
-list_current_interfaces = cache(list_local_interfaces)
+
+@pytest.fixture(params=RELEASES, ids=lambda path: path.name)
+def release(request):
+    return request.param
 
 
 @pytest.fixture
@@ -97,11 +101,16 @@ def find_missing_interfaces(release, current):
     }
 
 
-async def test_data_directory_of_a_release_opens_unchanged_and_its_interfaces_still_exist(release, recording, tmp_path):
+async def test_data_directory_of_a_release_opens_unchanged(release, recording, tmp_path):
     async with open_data_directory(release, recording, tmp_path) as node:
         await assert_contents_are_unchanged(node, recording)
+
+
+@pytest.mark.parametrize("release", RELEASES[-1:], ids=["latest"])
+async def test_interfaces_of_the_latest_release_still_exist(release, recording, tmp_path):
+    async with open_data_directory(release, recording, tmp_path) as node:
         routes = list_routes(await request_json(node, "sys/internal/specs/openapi"))  # of the release's mounts
-    assert find_missing_interfaces(release, routes | list_current_interfaces()) == {}
+    assert find_missing_interfaces(release, routes | list_local_interfaces()) == {}
 
 
 async def test_data_directory_of_a_release_gains_a_log_archive_while_it_runs(release, recording, tmp_path):

@@ -26,7 +26,6 @@ from cryptography.hazmat.primitives.keywrap import aes_key_unwrap, aes_key_wrap
 from strongroom_node.engines.database.plugins.port import ServerInfo
 from strongroom_node.engines.database.statements import PLAIN_TEXT
 from strongroom_node.sdk import api
-from strongroom_node.sdk.errors import SystemAway
 from strongroom_node.seals.kms import KMSSeal
 from strongroom_node.seals.registry import SealType
 from strongroom_storage.seal.wrapped import WrappedKey
@@ -83,7 +82,6 @@ def test_plugins_of_an_installed_package_work_on_three_nodes(tmp_path):
     with running_cluster(tmp_path, seal=seal, environment=environment) as cluster:
         node = cluster.standbys()[0]
         assert node.request("GET", "sys/seal-status").body["type"] == "vendor"
-        assert node.log.count("a plugin uses a deprecated name: name=strongroom_node.sdk.errors.SystemAway") == 1
         path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
         run_steps(read_steps(PAGE), tmp_path, {"PATH": path, "VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token})
 

@@ -11,7 +11,7 @@ from strongroom_cluster.command import encode_write
 from strongroom_storage import codec
 from strongroom_storage.errors import BarrierSealed, CodecInvalid, InputRefused, KeyTooLong
 from strongroom_storage.record_cache import RecordCache
-from strongroom_storage.view import DecodedRecord, PrefixState, StorageView
+from strongroom_storage.view import StorageView
 
 
 async def put(view: StorageView, path: str, value: bytes | None) -> int:
@@ -265,47 +265,3 @@ async def test_cached_record_is_reloaded_if_its_index_decreases(vault: Any) -> N
     assert vault.barrier.root_view.get_cached("k", bytes) == b"second"
     vault.replace_records(earlier)
     assert vault.barrier.root_view.get_cached("k", bytes) == b"first"
-
-
-def test_deprecated_name_of_the_format_check_works_with_a_warning(vault):
-    vault.barrier.cluster_supports_format = lambda number: number <= 2
-    with pytest.warns(DeprecationWarning, match="use is_format_readable$"):
-        assert [vault.barrier.root_view.all_read(number) for number in (2, 3)] == [True, False]
-
-
-async def test_deprecated_name_of_evict_works_with_a_warning(vault):
-    view = vault.barrier.root_view
-    with view.transaction() as tx:
-        tx.put("k", b"value")
-    await tx.commit()
-    view.get_cached("k", bytes)
-    assert "k" in vault.barrier.record_cache.entries
-    with pytest.warns(DeprecationWarning, match="use evict$"):
-        view.forget(path="k")
-    assert "k" not in vault.barrier.record_cache.entries
-
-
-@pytest.mark.parametrize(
-    ("record", "name", "value"),
-    [
-        (DecodedRecord(1, 2, b""), "store", 1),
-        (DecodedRecord(1, 2, b""), "changed", 2),
-        (PrefixState(3, {}), "store", 3),
-    ],
-)
-def test_deprecated_field_name_is_readable_with_a_warning(record, name, value):
-    with pytest.warns(DeprecationWarning, match=f"{name} is deprecated"):
-        assert getattr(record, name) == value
-
-
-async def test_deprecated_names_of_the_cached_read_and_write_work_with_a_warning(vault):
-    view = vault.barrier.root_view
-    with view.transaction() as tx:
-        with pytest.warns(DeprecationWarning, match="Transaction.put_checked is deprecated: use put_cached"):
-            tx.put_checked("k", b"value", bytes, b"value")
-        with pytest.warns(DeprecationWarning, match="Transaction.get_checked is deprecated: use get_cached"):
-            assert tx.get_checked("k", bytes) == b"value"
-    await tx.commit()
-    with pytest.warns(DeprecationWarning, match="StorageView.get_checked is deprecated") as caught:
-        assert view.get_checked(path="k", decode=bytes) == b"value"
-    assert caught[0].filename == __file__

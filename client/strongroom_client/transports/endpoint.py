@@ -81,10 +81,6 @@ class Endpoint:
             return {}
         return {"Authorization": build_basic_auth(self.address)}
 
-    # Kept for programs that use the names of release 0.4.0.
-    locate = resolve_target
-    authorize = build_auth_headers
-
 
 def check_token(token: str) -> None:
     """Raise SettingsInvalid for a token that cannot be sent in a header."""

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from strongroom_node.expiration.owners import ANCESTOR_TOKEN_ORIGIN, get_token_origin
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import Lease, PendingCreation, encode_lease, generate_lease_id
-from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import BadRequest, Internal, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Write
 from strongroom_node.sdk.request import Request
@@ -150,7 +149,6 @@ class IntentStore:
         )
 
 
-@renamed_members(settle="issue_lease")
 class LeaseIntent:
     """Implements `sdk.intents.Intent` over the lease store."""
 

@@ -14,7 +14,6 @@ from strongroom_node.http.fields import (
 )
 from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
-from strongroom_node.sdk.deprecation import renamed_members, renamed_method
 from strongroom_node.sdk.errors import BadRequest, RequestError, RequestTooLarge
 from strongroom_node.sdk.request import is_object
 
@@ -22,9 +21,6 @@ FORWARDED_BODY_LIMITS: Final = JSONLimits(depth=1000, strings=0, entries=0)
 """Relaxed JSON limits for a forwarded body, which the sender has already checked against its listener's limits."""
 
 
-@renamed_method("is_one_of", "has_media_type", is_known="is_authenticated")
-@renamed_method("read", "decode", is_known="is_authenticated")
-@renamed_members(pass_on="read_forwarded_fields")
 class DeferredBody:
     """Decodes a request's body once the request's token has been checked."""
 

@@ -1,5 +1,1 @@
-"""The SDK for writing secrets engines, auth methods, seals and audit devices. `api.py` is its stable part."""
-
-from strongroom_node.sdk.deprecation import install_finder
-
-install_finder()
+"""The SDK for writing secrets engines, auth methods, seals and audit devices. `api.py` is the part for plugins."""

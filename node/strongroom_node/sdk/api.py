@@ -1,6 +1,6 @@
-"""The stable API for secrets engines and auth methods. `docs/writing-an-engine.md` describes its use.
+"""The API for secrets engines and auth methods.
 
-A name in `__all__` keeps working in later releases.
+The names that `docs/writing-an-engine.md` and its examples show keep working in later releases.
 """
 
 from strongroom_client.common.backoff import Backoff
@@ -100,7 +100,6 @@ __all__ = [
     "UpstreamFailed",
     "UsernameTemplate",
     "WebClient",
-    "WebFailed",
     "WebRequestFailed",
     "WebResponse",
     "Where",  # selects which node of a cluster handles a path
@@ -113,6 +112,3 @@ __all__ = [
     "random_base62",
     "with_whole_seconds",  # converts the durations in response data to integers
 ]
-
-WebFailed = WebRequestFailed
-"""The former name of `WebRequestFailed`. It has no deprecation warning, which every `import *` would trigger."""

@@ -38,8 +38,6 @@ this health state when it stops being active. `retry_revocations` lets the next 
 from contextlib import AbstractContextManager
 from typing import Final, Protocol
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
-
 OPERATION_CREATE: Final = "make"
 """The `operation` metrics label of the calls that an engine sends to create a credential or an account."""
 
@@ -47,7 +45,6 @@ OPERATION_REVOKE: Final = "remove"
 """The `operation` metrics label of the calls that an engine sends to revoke a credential or delete an account."""
 
 
-@renamed_members(asking="track_call", waiting="track_waiting", require="require_reachable")
 class HealthTracker(Protocol):
     """The health of one external system, across all of the engine's connections to it."""
 
@@ -63,6 +60,3 @@ class HealthTracker(Protocol):
         `object_name` describes a configured object that the call uses, such as `key "ca"`. Its failure is reported
         until a call with the same name succeeds.
         """
-
-
-keep_released_names(__name__, Connection="HealthTracker")

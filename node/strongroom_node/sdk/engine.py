@@ -4,7 +4,6 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing._token_limits import require_enforceable_uses
 from strongroom_node.sdk.path import Path
@@ -32,11 +31,6 @@ class Engine:
     @property
     def has_case_sensitive_names(self) -> bool:
         """Return whether names are case-sensitive in this mount, even in fields that are declared case-insensitive."""
-        return self.tells_case
-
-    @property
-    def tells_case(self) -> bool:
-        """Return False. This is the former name of `has_case_sensitive_names`; older plugins override it."""
         return False
 
     def __init__(self, context: MountContext) -> None:
@@ -57,7 +51,6 @@ class Engine:
 Handler = Callable[[Any, Request], Awaitable[Response | None]]
 
 
-@renamed_fields(prolong="extend_expiry")
 @dataclass(frozen=True, slots=True)
 class SecretType:
     """A type of leased secret, with its renewal and revocation handlers. See `sdk/intents.py` for creation.
@@ -90,14 +83,6 @@ class SecretType:
     """
 
 
-@renamed_fields(
-    make="create",
-    is_case_blind="is_case_insensitive",
-    alias_of_login="get_login_alias",
-    role_of_login="get_login_role",
-    connections="list_external_systems",
-    periodic_on_hold="periodic_during_takeover_hold",
-)
 @dataclass(frozen=True, slots=True)
 class EngineType:
     """One type of secrets engine or auth method."""

@@ -3,8 +3,6 @@
 from collections.abc import Iterable
 from typing import Any
 
-from strongroom_node.sdk.deprecation import keep_released_names
-
 
 def format_multierror(*reasons: str) -> str:
     """Format errors like Go's multierror, whose text Vault's clients match."""
@@ -203,6 +201,3 @@ class Internal(RequestError):
 
 class SystemRejected(Internal):
     """An external system rejects the engine's configuration, such as its password."""
-
-
-keep_released_names(__name__, SystemAway="SystemUnreachable", SystemRefused="SystemRejected")

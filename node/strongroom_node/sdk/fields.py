@@ -8,7 +8,6 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.canonical import fold_name
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
@@ -62,8 +61,6 @@ class Field:
     choices: tuple[Any, ...] = ()
     max_length: int = LENGTH_MAX
     max_items: int = ITEMS_MAX
-    of: str = ""
-    """The former name of `values_from`. It stays a field, so that the `__init__` of a dataclass subclass accepts it."""
     common: bool = False
     base64: bool = False
     ignores_null: bool = False
@@ -485,6 +482,3 @@ def coerce_fields(
         except FieldInvalid as error:
             raise BadRequest(f'Field validation failed: error converting input for field "{name}": {error}') from error
     return coerced_fields
-
-
-keep_released_names(__name__, Place="MountPath", WrittenName="CasePreservingName")

@@ -34,7 +34,6 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Final, Protocol, Self, TypeVar
 
-from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
@@ -54,7 +53,6 @@ Write = Callable[[Transaction], None]
 """Writes the engine's own records in the same commit. It receives the transaction scoped to the engine's view."""
 
 
-@renamed_members(settle="issue_lease")
 class Intent(Protocol):
     """A secret that is about to be created, with its future lease."""
 

@@ -4,7 +4,6 @@ from typing import Any
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
@@ -53,7 +52,6 @@ class Login(Renewal, frozen=True, kw_only=True):
         return f"<Login {self.display_name}>"
 
 
-@renamed_parameters(now="current")
 def require_unchanged(before: object, current: object) -> None:
     """Raise BadRequest if a login's role was changed or deleted while an external server was being queried.
 
@@ -63,7 +61,6 @@ def require_unchanged(before: object, current: object) -> None:
         raise BadRequest("the configuration was changed during the login: log in again")
 
 
-@renamed_parameters(today="current_params")
 def require_same_policies(token: TokenEntry, current_params: TokenParams) -> None:
     """Reject a renewal with BadRequest if `current_params`, which a new login would get, have different policies."""
     if set(token.policies) - {"default"} != set(current_params.policies) - {"default"}:

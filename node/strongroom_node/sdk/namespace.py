@@ -5,13 +5,11 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Final
 
-from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import BadRequest
 
 ROOT_ID: Final = "root"
 
 
-@renamed_members(token_home="token_namespace_id", build_prefix="build_relative_path")
 @dataclass(frozen=True, slots=True)
 class Namespace:
     """A namespace's ID, and its path from the root namespace: `a/c/`, or "" for root itself."""

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, TypedDict
 
-from strongroom_node.sdk.deprecation import AliasedEnumType, renamed_enum_members, renamed_fields
 from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
 from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.request import LISTS, Operation, Request
@@ -43,8 +42,7 @@ _REMAINDER = r"(?P<{0}>.+)"
 _OPTIONAL_REMAINDER = r"(?P<{0}>.*)"
 
 
-@renamed_enum_members(OWN="LOCAL", USUAL="DEFAULT", ANY="ANY_NODE")
-class Where(Enum, metaclass=AliasedEnumType):
+class Where(Enum):
     """Which node of a cluster handles a path."""
 
     DEFAULT = "usual"  # the receiving node handles reads, the active node everything else
@@ -76,23 +74,6 @@ class Exposure(Enum):
 _DeclaredExposure = Exposure | Callable[[Mapping[str, str]], Exposure] | None
 
 
-@renamed_fields(
-    answer="response_fields",
-    again="rebuild_response",
-    unrecorded="unaudited_fields",
-    opaque="usage_omits_path_params",
-    verbatim="allows_empty_segments",
-    bodies="raw_content_types",
-    writes="predict_write",
-    record="locate_record",
-    listing="locate_listing",
-    refine="resolve_declaration",
-    arbitrary="accepts_any_fields",
-    works_on_hold="allowed_during_takeover_hold",
-    offered_if="ui_shown_if",
-    topics="form_sections",
-    unlisted="ui_hidden",
-)
 @dataclass(frozen=True, slots=True)
 class Path:
     """One URL pattern below a mount, with its fields and handlers.
@@ -358,10 +339,6 @@ class Hints(TypedDict, total=False):
     has_plugin_fields: bool
     read_exposure: _DeclaredExposure
     write_exposure: _DeclaredExposure
-    # The deprecated names of `form_sections`, `ui_shown_if` and `ui_hidden`.
-    topics: Mapping[str, str]
-    offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...]
-    unlisted: bool
 
 
 class PathTable:

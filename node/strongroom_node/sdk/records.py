@@ -45,7 +45,6 @@ from typing import Any, Final, Generic, TypeVar, Unpack
 import msgspec
 
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields, renamed_members, renamed_parameters
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
 from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
@@ -69,8 +68,6 @@ ROLES_MAX: Final = 10_000
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-@renamed_fields(folder="prefix")
-@renamed_members(change="update_from_request")
 class Records(Generic[T]):
     """One record type under a storage prefix. A `prefix` without a trailing slash is the key of a singleton record."""
 
@@ -170,7 +167,6 @@ class Records(Generic[T]):
         view = self._view(engine)
         return self.get(view, self.keys(engine, view, self.key(request))[0])
 
-    @renamed_parameters(decide="build_record")
     async def update_from_request(self, engine: Any, request: Request, build_record: RecordBuilder[T]) -> T:
         """Apply `build_record` to the record that a request names, then store and return the result."""
         key = self.key(request)
@@ -201,14 +197,6 @@ class Records(Generic[T]):
         """Return whether the record that a request names exists."""
         return self.find(engine, request) is not None
 
-    @renamed_parameters(
-        answer="response_fields",
-        decide="build_record",
-        works_on_hold="allowed_during_takeover_hold",
-        topics="form_sections",
-        offered_if="ui_shown_if",
-        unlisted="ui_hidden",
-    )
     def paths(
         self,
         pattern: str,
@@ -251,7 +239,7 @@ class Records(Generic[T]):
         has_default_delete = delete in {None, self.delete}
         if allowed_during_takeover_hold is None and (write is None or build_record is not None) and has_default_delete:
             allowed_during_takeover_hold = True
-        record_path = Path(  # type: ignore[misc]  # `renamed_parameters` has replaced the deprecated hints
+        record_path = Path(
             pattern,
             fields=fields,
             read=read if read or describe is None else partial(self._read, describe),
@@ -342,6 +330,3 @@ def apply_request_fields(record: Struct, request: Request, **changes: Any) -> St
     request_values = {name: value for name, value in request.fields.items() if name in record.__struct_fields__}
     tuple_values = {name: tuple(value) for name, value in request_values.items() if isinstance(value, list)}
     return msgspec.structs.replace(record, **{**request_values, **tuple_values, **changes})
-
-
-keep_released_names(__name__, updated="apply_request_fields", Decide="RecordBuilder")

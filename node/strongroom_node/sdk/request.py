@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members, renamed_method
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.parsing._credential_headers import is_bearer_authorization, is_credential_header
 
@@ -61,9 +60,6 @@ class Upload(Protocol):
         ...
 
 
-@renamed_method("is_one_of", "has_media_type", is_known="is_authenticated")
-@renamed_method("read", "decode", is_known="is_authenticated")
-@renamed_members(pass_on="read_forwarded_fields")
 class DeferredBody(Protocol):
     """A request body that is decoded only after authentication."""
 
@@ -220,6 +216,3 @@ class Request(Call):
     def has(self, name: str) -> bool:
         """Return whether the caller provided the field."""
         return name in self.fields
-
-
-keep_released_names(__name__, Unread="DeferredBody")

@@ -19,13 +19,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
-from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.transaction import Transaction
 
 
-@renamed_members(give_up="release_name")
 @dataclass(frozen=True, slots=True)
 class Reservation:
     """The names of the objects that are created for one lease, each in a canonical spelling."""

@@ -6,7 +6,6 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.login import Renewal
 
 
@@ -94,10 +93,9 @@ class Stream:
 JSON: Final = "application/json"
 
 WEBSOCKET: Final = "websocket"
-"""The `content_type` of a stream of WebSocket frames; see `sdk/internal/websocket.py`."""
+"""The `content_type` of a stream of WebSocket frames; see `sdk/internal/_websocket_stream.py`."""
 
 
-@renamed_members(adding="with_headers")
 class EncodedResponse(msgspec.Struct, frozen=True):
     """An encoded HTTP response, which listeners write and nodes relay unchanged.
 
@@ -196,13 +194,3 @@ def listing(keys: list[str], key_info: dict[str, Any] | None = None) -> Response
     if key_info:
         data["key_info"] = key_info
     return Response(data=data)
-
-
-keep_released_names(
-    __name__,
-    build_empty_response="build_warning_response",
-    plain="build_plain_response",
-    Pieces="ChunkedBody",
-    Answer="EncodedResponse",
-    done_with_warning="build_warning_response",
-)

@@ -5,7 +5,6 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from strongroom_node.sdk.connections import HealthTracker
-from strongroom_node.sdk.deprecation import renamed_members, renamed_parameters
 from strongroom_node.sdk.external_plugins import ExternalPlugins
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.namespace import Namespace
@@ -44,13 +43,6 @@ class EventSender(Protocol):
         """Commit an event on its own, without a storage write. Raises BadRequest, or NotActive on a standby."""
 
 
-@renamed_members(
-    intend="prepare_intent",
-    connection="get_health_tracker",
-    retry_removals="retry_revocations",
-    task="get_task",
-    require_no_hold="require_no_takeover_hold",
-)
 class SystemView(Protocol):
     """The node's services for an engine, scoped to one mount."""
 
@@ -127,7 +119,6 @@ class SystemView(Protocol):
     async def _load_metadata_filter(self, request: Request) -> Callable[[str], bool]:
         """Return a function that decides which secrets a detailed KV listing may include. Not for plugins."""
 
-    @renamed_parameters(again_seconds="second_revocation_seconds")
     def prepare_intent(
         self,
         request: Request,

@@ -8,7 +8,6 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, StringList, Text
@@ -48,7 +47,6 @@ its value under both names.
 """
 
 
-@renamed_members(adding="with_policies")
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The token parameters that an operator configures for one user or role."""
 
@@ -186,6 +184,3 @@ def _parse_token_type(name: str) -> str:
 def sanitize_policies(names: Iterable[str]) -> tuple[str, ...]:
     """Return the policy names in lower case, deduplicated and sorted."""
     return tuple(sorted({name.strip().lower() for name in names} - {""}))
-
-
-keep_released_names(__name__, REPLACED_FIELDS="DEPRECATED_TOKEN_FIELDS", Given="ProvidedFields")

@@ -39,7 +39,6 @@ from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import ServerPlan, build_log_settings, load_server_plan
 from strongroom_node.server.registrations import create_publishers, create_state_reader
 from strongroom_node.server.unit_status import format_status, read_watchdog_seconds, report_status
-from strongroom_node.telemetry.deprecations import log_deprecated_names
 from strongroom_node.telemetry.log import LogOutput, ServerLog
 from strongroom_storage import process_memory
 from strongroom_storage.errors import StorageError
@@ -78,11 +77,7 @@ def run(options: ServerOptions) -> int:
     install_exit_handler()
     pid_file = PidFile(plan.config.pid_file)
     try:
-        with (
-            log_deprecated_names(),
-            asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
-            _limit_exit_after_error(),
-        ):
+        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner, _limit_exit_after_error():
             return runner.run(_serve_node(options, plan, log, certificates, pid_file))
     except (StorageError, ConfigInvalid, TLSInvalid, OSError) as error:
         return _report_failure(f"error starting the server: {_format_error(error)}")

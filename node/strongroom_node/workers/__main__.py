@@ -21,7 +21,6 @@ def main(channel_descriptor: int, forwarding_descriptor: int, memory_descriptor:
 
     from strongroom_node.core.bootstrap import PRODUCT_VERSION  # noqa: PLC0415
     from strongroom_node.process import hardening  # noqa: PLC0415
-    from strongroom_node.telemetry.deprecations import log_deprecated_names  # noqa: PLC0415
     from strongroom_node.workers.service import WorkerService  # noqa: PLC0415
     from strongroom_node.workers.shared_memory import NodeSharedMemory  # noqa: PLC0415
     from strongroom_storage import process_memory  # noqa: PLC0415
@@ -40,7 +39,7 @@ def main(channel_descriptor: int, forwarding_descriptor: int, memory_descriptor:
             NodeSharedMemory(memory_descriptor),
         ).run()
 
-    with log_deprecated_names(), asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(serve())
         os._exit(0)  # the audit spool is synced, and nothing else needs closing
 

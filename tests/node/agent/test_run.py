@@ -14,7 +14,7 @@ pytestmark = pytest.mark.integration
 ALLOWED_MODULES = re.compile(
     r"(strongroom_client|h11|msgspec|structlog|typing_extensions)(\..*)?|strongroom_cluster(\.network(\.tcp_ports)?)?"
     r"|strongroom_node(\.(agent|cli|config|gotemplate|hcl|process)(\..*)?|\.spelling|\.version"
-    r"|\.sdk(\.(deprecation|parsing(\.(durations|sizes))?))?"
+    r"|\.sdk(\.parsing(\.(durations|sizes))?)?"
     r"|\.telemetry(\.(exposition|last_error|log|log_file|log_format|series|settings))?)?"
 )
 """Each import is multiplied by the number of sidecars in a fleet."""

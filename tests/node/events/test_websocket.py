@@ -12,8 +12,8 @@ from support.harness.polling import wait_until
 from wsproto.frame_protocol import FrameProtocol, Opcode
 
 from strongroom_node.http.server import websocket
-from strongroom_node.sdk.internal import websocket as sdk
-from strongroom_node.sdk.response import WEBSOCKET, Response, Stream
+from strongroom_node.sdk.internal._websocket_stream import Close, Frame, build_websocket_stream
+from strongroom_node.sdk.response import Response
 
 HANDSHAKE = (
     "X-Vault-Token: root",
@@ -125,31 +125,41 @@ async def test_handshake_reveals_no_version_and_logs_no_subprotocol(node, caplog
     assert (reply.status, reply["Server"], "hvs.secret" in caplog.text) == (101, "Strongroom", False)
 
 
-def create_plugin_core(encoded_frames):
-    """Create a core that responds as a plugin does, with frames from the SDK's encoders."""
+def create_streaming_core(batch):
+    """Create a core that responds with one batch of frames, and then keeps the stream open."""
 
     class Frames:
         async def __aiter__(self):
-            yield b""
-            yield encoded_frames
+            yield []
+            yield batch
             await asyncio.Event().wait()
 
         def close(self):
             pass
 
-    async def handle(request):
-        return Response(stream=Stream(Frames(), WEBSOCKET), headers=sdk.accept_upgrade(request.headers))
+    async def handle(_request):
+        return Response(stream=build_websocket_stream(Frames()))
 
     return FakeCore(handle)
 
 
-async def test_frames_that_a_plugin_encoded_reach_the_client_unchanged():
-    sent = sdk.encode_message_frame("é") + sdk.encode_message_frame(b"\xff") + sdk.encode_ping_frame(b"p")
-    sent += sdk.encode_close_frame(4000, "done")
-    async with edge(create_plugin_core(sent)) as server:
+async def test_frames_of_a_handler_reach_the_client_unchanged():
+    batch = [
+        Frame(Opcode.TEXT, "é".encode()),
+        Frame(Opcode.BINARY, b"\xff"),
+        Frame(Opcode.PING, b"p"),
+        Close(4000, "done"),
+    ]
+    async with edge(create_streaming_core(batch)) as server:
         client = await server.connect()
         assert (await client.get(PATH, *HANDSHAKE))["Sec-WebSocket-Accept"] == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
-        assert await client.rest() == sent
+        received = [(frame.opcode, frame.payload) for frame in parse_frames(await client.rest())]
+    assert received == [
+        (Opcode.TEXT, "é"),
+        (Opcode.BINARY, b"\xff"),
+        (Opcode.PING, b"p"),
+        (Opcode.CLOSE, (4000, "done")),
+    ]
 
 
 frames = st.builds(
@@ -161,7 +171,7 @@ frames = st.builds(
 
 @given(st.lists(frames | st.binary(max_size=16), max_size=8))
 async def test_server_responds_to_arbitrary_bytes_only_with_pongs_and_at_most_one_close_frame(chunks):
-    async with edge(create_plugin_core(b"")) as server:
+    async with edge(create_streaming_core([])) as server:
         client = await server.connect()
         await client.request(message("GET", PATH, *HANDSHAKE) + b"".join(chunks))
         client.writer.write_eof()

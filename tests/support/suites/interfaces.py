@@ -7,7 +7,6 @@ names that all of them have.
 import inspect
 import io
 import re
-import warnings
 from importlib import import_module
 from importlib.util import find_spec
 
@@ -74,8 +73,7 @@ def list_local_interfaces():
     interfaces = {**list_commands(), "settings": set(SCALARS)}
     if find_spec(SDK) is not None:  # the first releases have neither this module nor a client package
         api = import_module(SDK)
-        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # aliases are interfaces too
-            interfaces |= {f"sdk {name}": list_members(name, getattr(api, name)) for name in api.__all__}
+        interfaces |= {f"sdk {name}": list_members(name, getattr(api, name)) for name in api.__all__}
         interfaces["client"] = set(import_module("strongroom_client").__all__)
     return interfaces
 

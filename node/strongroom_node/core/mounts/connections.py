@@ -12,7 +12,6 @@ from typing import Final
 from strongroom_cluster.write_tracker import record_external_call
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.expiration.reachability import Reachability
-from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import (
     ObjectUnusable,
     SystemRejected,
@@ -47,7 +46,6 @@ OBJECT_ERRORS_SHOWN_MAX: Final = 5
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 
 
-@renamed_members(asking="track_call", waiting="track_waiting", require="require_reachable")
 class ExternalSystem:
     """The health tracker of one external system. Implements `sdk.connections.HealthTracker`.
 

@@ -24,7 +24,6 @@ from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import HealthTracker
-from strongroom_node.sdk.deprecation import renamed_members, renamed_parameters
 from strongroom_node.sdk.errors import CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.internal._login_records import RecordKind
@@ -72,13 +71,6 @@ class EngineServices:
     events: ScopedEventSender
 
 
-@renamed_members(
-    intend="prepare_intent",
-    connection="get_health_tracker",
-    retry_removals="retry_revocations",
-    task="get_task",
-    require_no_hold="require_no_takeover_hold",
-)
 class MountSystemView:
     """Implements `sdk.system.SystemView` for one mount."""
 
@@ -158,7 +150,6 @@ class MountSystemView:
     async def _load_metadata_filter(self, request: Request) -> Callable[[str], bool]:
         return await self._services.load_metadata_filter(request, self._mount.path)
 
-    @renamed_parameters(again_seconds="second_revocation_seconds")
     def prepare_intent(
         self,
         request: Request,

@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.errors import BadRequest
 
 NESTING_MAX: Final = 8
@@ -107,7 +106,6 @@ class Placeholder:
     """Whether the placeholder is the entire string of such a clause in CREATE ROLE or ALTER ROLE."""
 
 
-@renamed_fields(pieces="fragments")
 @dataclass(frozen=True, slots=True)
 class DollarQuoted:
     """The content of a dollar-quoted string."""

@@ -4,8 +4,6 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from strongroom_node.sdk.deprecation import renamed_parameters
-
 REDACTED: Final = "[…]"
 REDACTED_CHARACTERS_MAX: Final = 512
 """Maximum length of a message after redaction."""
@@ -15,7 +13,6 @@ _QUOTED: Final = re.compile("(?s)(?<!\\w)(?:\"(.*?)\"|'(.*?)')(?!\\w)")
 _NEAR: Final = re.compile(r"(?s)(\bnear ')(.*)('(?: at line \d+)?\s*)$")
 
 
-@renamed_parameters(known="safe_words", written="original_text")
 def redact_message(message: str, original_text: str, safe_words: Collection[str], secrets: Collection[str]) -> str:
     """Redact secrets, and every quoted word that is neither in `original_text` nor in `safe_words`.
 

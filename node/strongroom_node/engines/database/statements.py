@@ -19,7 +19,6 @@ from strongroom_node.engines.database.lexer import (
     StatementInvalid,
     split_statements,
 )
-from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.fields import Field, FieldInvalid, Text
 from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
@@ -46,7 +45,6 @@ _UNQUOTED_IDENTIFIER: Final = re.compile(r"[a-z_][a-z0-9_]*")
 _USER_COMMAND: Final = re.compile(r"(?:CREATE|ALTER) (?:ROLE|USER|GROUP) (?!MAPPING\b)")
 
 
-@renamed_fields(pieces="fragments")
 @dataclass(frozen=True, slots=True)
 class Statement:
     """One statement as the operator wrote it."""

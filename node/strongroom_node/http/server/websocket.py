@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from typing import Final
+from typing import Final, cast
 
 from aiohttp import WSCloseCode, WSMsgType, hdrs, web
 
@@ -10,7 +10,7 @@ from strongroom_node.http.response import build_headers
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.protocol import APIProtocol
 from strongroom_node.http.server.writer import log_unsent_error
-from strongroom_node.sdk.internal._websocket_stream import Close, iter_batches
+from strongroom_node.sdk.internal._websocket_stream import Close, FrameSource
 from strongroom_node.sdk.response import ChunkedBody, EncodedResponse
 
 WRITE_TIMEOUT_SECONDS: Final = 30.0
@@ -91,7 +91,7 @@ async def _exchange_frames(connection: HTTPConnection, websocket: web.WebSocketR
 
 
 async def _send_frames(connection: HTTPConnection, websocket: web.WebSocketResponse, stream: ChunkedBody) -> Close:
-    async for batch in iter_batches(stream):
+    async for batch in cast("FrameSource", stream):
         if connection.context.is_draining:
             return Close(WSCloseCode.GOING_AWAY, "this node is stopping; retry on another node")
         for frame in batch:

@@ -28,7 +28,6 @@ from strongroom_client.common.backoff import Backoff
 from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.errors import RequestError, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status, parse_retry_after
@@ -249,7 +248,6 @@ class RESTClient:
             await self.clock.sleep(min(delay, remaining))
             delay = CONSISTENCY_BACKOFF.increase_delay(delay)
 
-    @renamed_parameters(seconds="timeout_seconds")
     def compute_deadline(self, timeout_seconds: float = CONSISTENCY_TIMEOUT_SECONDS) -> float:
         """Return a deadline for `retry_until_consistent`."""
         return self.clock.monotonic() + timeout_seconds
@@ -342,6 +340,3 @@ def _parse_origin(url: str) -> tuple[str, str, int | None]:
         return parts.scheme, parts.hostname or "", parts.port or {"https": 443, "http": 80}.get(parts.scheme)
     except ValueError:
         return "", "", None
-
-
-keep_released_names(__name__, CONSISTENCY_DELAY_SECONDS_MAX="CONSISTENCY_BACKOFF.max_seconds")

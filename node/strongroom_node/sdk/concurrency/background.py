@@ -6,10 +6,7 @@ from collections.abc import Coroutine
 from contextvars import Context
 from typing import Any
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 
-
-@renamed_members(begin="spawn")
 class BackgroundTasks:
     """A set of named background tasks. The coroutines handle their own errors."""
 
@@ -51,6 +48,3 @@ class BackgroundTasks:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-
-
-keep_released_names(__name__, Running="BackgroundTasks")

@@ -5,8 +5,6 @@ import threading
 from importlib import import_module
 from typing import Final
 
-from strongroom_node.sdk.deprecation import keep_released_names
-
 _loaded_modules: Final[set[str]] = set()
 _import_lock: Final = threading.Lock()
 """Serializes the imports. Two threads that import different modules of one package can deadlock on Python's module
@@ -23,6 +21,3 @@ async def import_in_thread(name: str) -> None:
 def _import_with_lock(name: str) -> None:
     with _import_lock:
         import_module(name)
-
-
-keep_released_names(__name__, load="import_in_thread")

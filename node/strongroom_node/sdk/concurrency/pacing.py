@@ -13,8 +13,6 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
-
 T = TypeVar("T")
 
 SLICE_RECORDS: Final = 100
@@ -74,11 +72,3 @@ def pre_encode_if_many_records(details: dict[str, Any], record_count: int) -> di
     garbage collector also has fewer objects to traverse.
     """
     return msgspec.Raw(msgspec.json.encode(details)) if record_count > PRE_ENCODE_THRESHOLD_RECORDS else details
-
-
-keep_released_names(
-    __name__,
-    PLAIN_RECORDS_MAX="PRE_ENCODE_THRESHOLD_RECORDS",
-    encode_if_many="pre_encode_if_many_records",
-    pace="iter_time_sliced",
-)

@@ -14,7 +14,6 @@ from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_public_key
 
 from strongroom_node.sdk.crypto.keys import check_key_algorithm, load_subject_key
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 from strongroom_storage.memory_file import expose_as_file
 
@@ -123,7 +122,6 @@ def encode_der(certificate: x509.Certificate | x509.CertificateSigningRequest) -
     return certificate.public_bytes(Encoding.DER)
 
 
-@renamed_parameters(authorities="ca_certificates")
 def trust_certificates(context: ssl.SSLContext, ca_certificates: str) -> None:
     """Trust the CA certificates in a PEM string, whose comments may be non-ASCII. Raises ValueError."""
     try:
@@ -177,15 +175,3 @@ def _normalize_line_endings(content: bytes) -> bytes:
 
 def _reject_password() -> str:
     raise ValueError("the key is encrypted, and the server cannot prompt for its passphrase")
-
-
-keep_released_names(
-    __name__,
-    UNREADABLE="PARSE_ERRORS",
-    trust="trust_certificates",
-    readable="ensure_parsed",
-    is_authority="is_ca_certificate",
-    der_of="encode_der",
-    pem="encode_pem",
-    pem_blocks="parse_pem_blocks",
-)

@@ -8,8 +8,6 @@ import struct
 import zlib
 from typing import Final
 
-from strongroom_node.sdk.deprecation import keep_released_names
-
 QUIET_MODULES: Final = 4
 """Width of the quiet zone that a scanner needs on every side, in modules (section 5.3.8)."""
 
@@ -63,6 +61,3 @@ def encode(text: str) -> Rows:
     if len(data) > TEXT_BYTES_MAX:
         raise QRCapacityExceeded(f"the text is too long for a QR code: {len(data)} bytes, limit {TEXT_BYTES_MAX}")
     return list(segno.make_qr(data, error="M", mode="byte", boost_error=False).matrix)
-
-
-keep_released_names(__name__, QRImpossible="QRCapacityExceeded", png="render_png")

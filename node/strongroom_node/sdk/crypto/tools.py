@@ -3,7 +3,6 @@
 import hashlib
 from typing import Final
 
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, FieldInvalid, Ignored, Int, Text
@@ -145,12 +144,3 @@ def declare_tool_paths(prefix: str) -> tuple[Path, ...]:
             help="Hash data.",
         ),
     )
-
-
-keep_released_names(
-    __name__,
-    random="generate_random",
-    digest="hash_input",
-    tool_paths="declare_tool_paths",
-    random_of="generate_random_from_url",
-)

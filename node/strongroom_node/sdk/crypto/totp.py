@@ -9,7 +9,6 @@ import msgspec
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.twofactor.hotp import HOTP
 
-from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import BadRequest
 
 ALGORITHMS: Final[dict[str, hashes.SHA1 | hashes.SHA256 | hashes.SHA512]] = {
@@ -22,7 +21,6 @@ SECRET_BYTES_MAX: Final = 128
 """The maximum size of a secret: one SHA-512 block. HMAC hashes a longer key first, so it adds no security."""
 
 
-@renamed_members(checked="validate", periods_of="find_periods")
 class TOTP(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A TOTP key. `period` is in seconds; codes of up to `skew` periods before and after are also accepted."""
 

@@ -1,7 +1,7 @@
 """What a handler needs to respond with a WebSocket (RFC 6455). The listener encodes the frames. No I/O."""
 
 import base64
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple, Protocol, cast
 
@@ -64,23 +64,5 @@ def require_upgrade(headers: Mapping[str, str]) -> None:
 
 
 def build_websocket_stream(source: FrameSource) -> Stream:
-    """Build a response's stream. Its chunks pass through the pipeline unread, until `iter_batches`."""
+    """Build a response's stream. Its chunks pass through the pipeline unread, until the listener casts them back."""
     return Stream(cast("ChunkedBody", source), WEBSOCKET)
-
-
-async def iter_batches(chunks: ChunkedBody | FrameSource) -> AsyncIterator[Batch]:
-    """Yield the batches of a WebSocket's stream. A plugin's stream has frames that `websocket.py` has encoded."""
-    async for chunk in chunks:
-        yield list(_decode_frames(chunk)) if isinstance(chunk, bytes) else chunk
-
-
-def _decode_frames(data: bytes) -> Iterator[Frame | Close]:
-    from wsproto.frame_protocol import FrameProtocol  # noqa: PLC0415 -- only such plugins need it
-
-    decoder = FrameProtocol(client=True, extensions=[])
-    decoder.receive_bytes(data)
-    for frame in decoder.received_frames():
-        if isinstance(frame.payload, tuple):
-            yield Close(*frame.payload)
-        else:
-            yield Frame(frame.opcode, frame.payload.encode() if isinstance(frame.payload, str) else frame.payload)

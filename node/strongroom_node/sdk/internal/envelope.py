@@ -4,7 +4,6 @@ from typing import Any
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.response import Auth, Response, WrapInfo
 
 
@@ -86,6 +85,3 @@ def _format_auth(auth: Auth) -> dict[str, Any]:
         "mfa_requirement": auth.mfa_requirement,
         "num_uses": auth.num_uses,
     }
-
-
-keep_released_names(__name__, envelope="build_envelope_dict")

@@ -4,7 +4,6 @@ from collections.abc import Mapping
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.fields import Field, Ignored, KeyValue, Name, Unsupported
 from strongroom_node.sdk.path import Path, PathTable
@@ -94,6 +93,3 @@ def _format_engine_help(engine_type: EngineType, table: PathTable) -> str:
     for path in table.paths:
         lines += ["", f"    ^{path.pattern}$", f"        {path.help}"]
     return "\n".join(lines) + "\n"
-
-
-keep_released_names(__name__, path_help="build_path_help")

@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.path import Path
@@ -12,7 +11,6 @@ from strongroom_node.sdk.path import Path
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
 
 
-@renamed_members(written="build_path")
 class NamedPath(NamedTuple):
     """A declared path with a name parameter that has equivalent forms, such as `Ann` and `ann`.
 
@@ -50,6 +48,3 @@ def _build_named_path(path: Path) -> NamedPath | None:
             PathCanonicalizer(first_segment, None if match[2] else first_segment + 1, fold_case, declaration.has_slash),
         )
     return None
-
-
-keep_released_names(__name__, names_of="index_named_paths", Named="NamedPath")

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, Generic, TypeVar
 
-from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.web import WebRequestFailed
 
@@ -21,7 +20,6 @@ T = TypeVar("T")
 class ProviderCache(Generic[T]):
     """One cached provider response. `fetch` requests it and may raise WebRequestFailed; `now` returns Unix seconds."""
 
-    @renamed_parameters(ask="fetch")
     def __init__(self, fetch: Callable[[], Awaitable[T]], now: Callable[[], float]) -> None:
         """Start empty. The first `get` fetches the response."""
         self._fetch = fetch

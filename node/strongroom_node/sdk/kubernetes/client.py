@@ -9,7 +9,6 @@ from typing import Final
 
 from strongroom_client.common.urls import is_https
 from strongroom_node.sdk import web
-from strongroom_node.sdk.deprecation import renamed_fields, renamed_parameters
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 
 POD_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -19,7 +18,6 @@ get_tls_context = lru_cache(maxsize=32)(web.create_tls_context)
 """Return the TLS context for a CA bundle. Cached, because loading the system's CA certificates takes about 20 ms."""
 
 
-@renamed_fields(base="base_url")
 @dataclass(frozen=True, slots=True)
 class KubernetesClient:
     """A client of the Kubernetes API. `bearer_source` names the origin of the bearer token in error messages."""
@@ -38,7 +36,6 @@ class KubernetesClient:
         return await self.send_request(method, self.base_url + path, headers=headers, body=body, tls=self.tls)
 
 
-@renamed_parameters(setting="token_field", may_use_pod="may_use_pod_credentials")
 def create_client(
     host: str, ca_cert: str, token: str, *, token_field: str, may_use_pod_credentials: bool
 ) -> KubernetesClient:

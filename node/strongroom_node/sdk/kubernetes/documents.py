@@ -6,8 +6,6 @@ import msgspec
 import yaml
 from msgspec import inspect
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
-
 T = TypeVar("T")
 
 ALIAS_EXPANSION_FACTOR_MAX: Final = 4
@@ -23,7 +21,6 @@ class _Loader(yaml.SafeLoader):
 _Loader.add_constructor(_TIMESTAMP, lambda _loader, node: node.value)
 
 
-@renamed_parameters(kind="target_type")
 def decode_document(text: str, target_type: type[T], characters_max: int) -> T:
     """Decode a document. Raises ValueError.
 
@@ -98,6 +95,3 @@ def _format_scalar(value: Any) -> Any:
     if isinstance(value, bool | int | float):
         return str(value).lower().removesuffix(".0")
     return value
-
-
-keep_released_names(__name__, EXPANSION_MAX="ALIAS_EXPANSION_FACTOR_MAX")

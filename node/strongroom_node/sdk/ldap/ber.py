@@ -2,8 +2,6 @@
 
 from typing import Final
 
-from strongroom_node.sdk.deprecation import keep_released_names
-
 BOOLEAN: Final = 0x01
 INTEGER: Final = 0x02
 OCTETS: Final = 0x04
@@ -68,13 +66,3 @@ def decode_elements(content: bytes) -> list[tuple[int, bytes]]:
         decoded_elements.append((content[offset], content[content_span[0] : content_span[1]]))
         offset = content_span[1]
     return decoded_elements
-
-
-keep_released_names(
-    __name__,
-    element="encode_element",
-    integer="encode_integer",
-    boolean="encode_boolean",
-    span="find_span",
-    elements="decode_elements",
-)

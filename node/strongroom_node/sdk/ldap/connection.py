@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, Final
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.ldap.ber import (
     ENUMERATED,
     OCTETS,
@@ -162,7 +161,6 @@ class _MessageProtocol(asyncio.Protocol):
 class Connection:
     """An open connection. Close it after a failure, or a late response would be mistaken for the next one."""
 
-    @renamed_parameters(seconds="timeout_seconds")
     def __init__(self, transport: Any, wire: _MessageProtocol, timeout_seconds: float) -> None:
         """Wrap a transport and its protocol, `wire`. The timeout applies to each response; 0 means none."""
         self._transport = transport
@@ -171,7 +169,6 @@ class Connection:
         self._message_id = 0
 
     @classmethod
-    @renamed_parameters(seconds="timeout_seconds")
     async def open(
         cls, host: str, port: int, tls: ssl.SSLContext | None, timeout_seconds: float, *, starts_tls: bool = False
     ) -> "Connection":
@@ -217,7 +214,6 @@ class Connection:
         """Perform an anonymous bind."""
         await self._send_bind(b"", b"")
 
-    @renamed_parameters(asked="query")
     async def search(self, query: Search) -> list[Entry]:
         """Return the matching entries, ignoring referrals to other servers. Raises DirectoryErrorResult."""
         result_entries: list[Entry] = []
@@ -400,6 +396,3 @@ def _parse_page_cookie(controls: bytes) -> bytes:
             ((_, page),) = decode_elements(value)
             return decode_elements(page)[1][1]
     return b""
-
-
-keep_released_names(__name__, DirectoryGone="DirectoryDisconnected", DirectoryRefused="DirectoryErrorResult")

@@ -6,7 +6,6 @@ import ssl
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
-from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.settings import Address, Settings
@@ -41,7 +40,6 @@ class Directory:
         self._idle: dict[Connection, asyncio.TimerHandle] = {}
         self._busy_count = 0
 
-    @renamed_parameters(is_change="is_write")
     async def run(self, work: Callable[[Connection], Awaitable[T]], *, is_write: bool = False) -> T:
         """Run `work` on an idle connection, and retry once on a new connection if the idle one was closed.
 

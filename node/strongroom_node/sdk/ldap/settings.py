@@ -9,7 +9,6 @@ import msgspec
 
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.sdk.crypto.certificates import load_certificate, trust_certificates
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
 from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
@@ -206,6 +205,3 @@ def _parse_address(url: str) -> Address:
     if parts.scheme not in _DEFAULT_PORTS or not parts.hostname:
         raise ValueError("'url' must list addresses such as ldap://host:389 or ldaps://host")
     return Address(url, parts.hostname, parts.port or _DEFAULT_PORTS[parts.scheme], parts.scheme == "ldaps")
-
-
-keep_released_names(__name__, ALIASES="DEREF_ALIASES_VALUES", fault_of_groupfilter="check_group_filter")

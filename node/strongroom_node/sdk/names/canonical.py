@@ -3,15 +3,12 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
-
 
 def fold_name(text: str) -> str:
     """Lowercase a name for comparison. Folding a prefix of a name gives a prefix of the folded name."""
     return text.lower().replace("\u03c2", "\u03c3")  # `lower` gives the final sigma only at the end of a word
 
 
-@renamed_members(below="with_mount", concerns="may_match_rule", one="canonicalize")
 class PathCanonicalizer(NamedTuple):
     """Canonicalizes a name in a path, such as a case-insensitive username.
 
@@ -50,6 +47,3 @@ class PathCanonicalizer(NamedTuple):
             parts[self.first : self.last] = map(self.fold, parts[self.first : self.last])
         canonical_path = "/".join(parts)
         return canonical_path + "/" if self.has_slash and not canonical_path.endswith(("/", "*")) else canonical_path
-
-
-keep_released_names(__name__, Spelling="PathCanonicalizer", folded="fold_name")

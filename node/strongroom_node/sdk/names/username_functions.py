@@ -16,7 +16,6 @@ from strongroom_node import gotemplate
 from strongroom_node.gotemplate.formatting import format_value, sprint
 from strongroom_node.gotemplate.signatures import ignores_collection_size
 from strongroom_node.gotemplate.times import Time
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.parsing.globs import matches_any
 
 Value = str | int | bool
@@ -138,7 +137,6 @@ def _slice(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
     raise TemplateInvalid("slice in the username template takes a string and up to two indexes within its bounds")
 
 
-@renamed_parameters(given="inputs")
 def bind_functions(inputs: FunctionInputs, calls_max: int) -> dict[str, gotemplate.Function]:
     """Return the functions for one evaluation of a template. `calls_max` limits the calls that have arguments."""
     calls = itertools.count(1)
@@ -189,6 +187,3 @@ FUNCTIONS: Final[dict[str, Function]] = {
     "glob": _create_typed_function("glob", lambda pattern, text: matches_any(text, (pattern,)), str, str),
 }
 FUNCTION_NAMES: Final = frozenset({*_BUILTINS, *FUNCTIONS})
-
-
-keep_released_names(__name__, Given="FunctionInputs")

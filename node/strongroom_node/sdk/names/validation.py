@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Final
 from urllib.parse import quote
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.errors import UnsupportedPath
 
 NAME_CHARACTERS_MAX: Final = 256
@@ -74,7 +73,6 @@ def list_legacy_spellings(username: str) -> tuple[str, ...]:
     return tuple(spelling for spelling in (username, username.upper()) if lower_case(spelling) == lower_case(username))
 
 
-@renamed_parameters(next_after="list_next_key")
 def list_stored_spellings(key: str, list_next_key: Callable[[str], list[str]]) -> list[str]:
     """Return a percent-encoded lowercase name, followed by its sigma variants that may be stored.
 
@@ -107,15 +105,3 @@ def is_normalized_username(username: str) -> bool:
     ):
         return False
     return " ".join(username.split()) == unicodedata.normalize("NFKC", username)
-
-
-keep_released_names(
-    __name__,
-    PATH_MARKS="PATH_METACHARACTERS",
-    NAME_MARKS="NAME_METACHARACTERS",
-    is_plain="is_normalized_username",
-    checked_name="validate_name",
-    without_accents="strip_accents",
-    former_spellings="list_legacy_spellings",
-    kept_spellings="list_stored_spellings",
-)

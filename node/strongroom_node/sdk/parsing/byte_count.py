@@ -1,7 +1,5 @@
 """Fast counting of single bytes in long inputs."""
 
-from strongroom_node.sdk.deprecation import keep_released_names
-
 
 def count_byte_up_to(text: bytes, mark: bytes, enough: int) -> int:
     """Count the occurrences of the byte `mark`, up to the limit `enough`.
@@ -9,6 +7,3 @@ def count_byte_up_to(text: bytes, mark: bytes, enough: int) -> int:
     `bytes.replace` uses a vectorized search: 138 KB take 9 us, compared with 140 us for `bytes.count`.
     """
     return len(text) - len(text.replace(mark, b"", enough))
-
-
-keep_released_names(__name__, count="count_byte_up_to")

@@ -15,7 +15,6 @@ from ipaddress import (
 )
 from typing import Final
 
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.memo import memoize
 
@@ -91,6 +90,3 @@ def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
         return address.ipv4_mapped
     return address
-
-
-keep_released_names(__name__, address_in="is_address_allowed", parse_blocks="parse_cidr_blocks")

@@ -4,8 +4,6 @@ import time
 from functools import lru_cache
 from typing import Final
 
-from strongroom_node.sdk.deprecation import keep_released_names
-
 MICROSECONDS: Final = 1_000_000
 """Microseconds per second."""
 
@@ -31,6 +29,3 @@ def format_rfc3339(seconds: float) -> str:
 @lru_cache(maxsize=1024)
 def _format_seconds(seconds: int) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))
-
-
-keep_released_names(__name__, micros="seconds_to_micros")

@@ -10,8 +10,6 @@ from typing import Final
 
 from cronsim import CronSim, CronSimError
 
-from strongroom_node.sdk.deprecation import renamed_fields, renamed_members, renamed_parameters
-
 WINDOW_SECONDS_MIN: Final = 3600
 """Minimum rotation window. A shorter one could be missed entirely while a node or the external system is down."""
 
@@ -23,8 +21,6 @@ class ScheduleInvalid(ValueError):
     """The cron expression is invalid or never fires. The message says why."""
 
 
-@renamed_members(is_open="is_in_window")
-@renamed_fields(line="expression")
 @dataclass(frozen=True, slots=True)
 class Schedule:
     """A cron expression, and the rotation window after each scheduled time. A window of 0 means no limit.
@@ -50,7 +46,6 @@ class Schedule:
         return CronSim(self.expression.replace("?", "*"), datetime.fromtimestamp(int(start), UTC), reverse=is_reverse)
 
 
-@renamed_parameters(line="expression")
 def read_schedule(expression: str, window_seconds: float, now: float) -> Schedule:
     """Parse and validate an operator's schedule. Raises ScheduleInvalid."""
     if len(expression) > LINE_CHARACTERS_MAX or len(expression.split()) != 5:

@@ -22,7 +22,6 @@ from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
-from strongroom_node.sdk.deprecation import renamed_members, renamed_parameters
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -43,7 +42,6 @@ ROTATION_WAIT_SECONDS: Final = 2.0
 POLL_INTERVAL_SECONDS: Final = 0.05
 
 
-@renamed_members(compute_after_step="compute_due_time_after_step", compute_after_write="compute_due_time_after_write")
 class RotationTimes(NamedTuple):
     """A period in seconds, or a cron expression with an optional window. With neither, nothing is scheduled."""
 
@@ -141,7 +139,6 @@ E = TypeVar("E", bound=Engine)
 class RotationScheduler(Generic[R]):
     """The rotation tasks of one record type. A task has the name of its record."""
 
-    @renamed_parameters(get_system="get_system_name")
     def __init__(
         self,
         task: str,

@@ -18,8 +18,6 @@ from typing import Protocol, Self, assert_never
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members, renamed_parameters
-
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A user of an external system and its password."""
@@ -32,11 +30,10 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Account {self.username}>"
 
 
-@renamed_members(turn="next_account")
 class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The account that clients read, and any pending change. The engine stores this in one of its own records.
 
-    The field names are part of the released plugin API and cannot change. Use `for_account` and the properties instead.
+    The field names are stored. Use `for_account` and the properties instead.
     """
 
     given: Account
@@ -121,7 +118,6 @@ class PasswordRejected(Exception):
     """The external system rejects a new password, or a login with it."""
 
 
-@renamed_parameters(made="new_password")
 def start_rotation(passwords: Passwords, new_password: str) -> tuple[Passwords, Step]:
     """Return the record to store first, and the first step. `new_password` is a newly generated password."""
     if passwords.pending_password:
@@ -129,7 +125,6 @@ def start_rotation(passwords: Passwords, new_password: str) -> tuple[Passwords, 
     return passwords.with_pending_password(new_password), Step.SET
 
 
-@renamed_parameters(done="completed", is_refused="is_rejected")
 def compute_next_step(
     passwords: Passwords, completed: Step, now: float, *, is_rejected: bool, was_set: bool
 ) -> tuple[Passwords, Step]:
@@ -172,7 +167,6 @@ class RotationTarget(Protocol):
         """Verify the password by logging in. Raises PasswordRejected."""
 
 
-@renamed_parameters(keeper="target")
 async def rotate(passwords: Passwords, target: RotationTarget, now: Callable[[], float]) -> Passwords:
     """Start a rotation or resume the pending one, and return the stored record afterwards.
 
@@ -202,13 +196,3 @@ async def rotate(passwords: Passwords, target: RotationTarget, now: Callable[[],
         except PasswordRejected:
             is_rejected = True
         after, step = compute_next_step(stored, step, now(), is_rejected=is_rejected, was_set=was_set)
-
-
-keep_released_names(
-    __name__,
-    begin="start_rotation",
-    next_step="compute_next_step",
-    RotationRefused="RotationRejected",
-    PasswordRefused="PasswordRejected",
-    Keeper="RotationTarget",
-)

@@ -17,7 +17,6 @@ from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar
 
 import structlog
 
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import RequestError, Unavailable
 from strongroom_node.sdk.records import Records
@@ -235,7 +234,3 @@ async def _delete_key(engine: RootRotationEngine, name: str) -> None:
 TASK: Final = TaskType("rotate-root", _resume_rotation)
 DELETION_TASK: Final = TaskType("delete-root-key", _delete_key)
 TASKS: Final = (TASK, DELETION_TASK)
-
-keep_released_names(
-    __name__, LOST_KEY_SECONDS="ORPHANED_KEY_DELETION_DELAY_SECONDS", TASK_SECONDS="RESUME_DELAY_SECONDS"
-)

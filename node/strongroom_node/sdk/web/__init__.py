@@ -16,7 +16,6 @@ from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.common.urls import is_https
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import trust_certificates
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebRequestFailed, WebResponse
 
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
 __all__ = [
     "INTERNAL_ADDRESS_MESSAGE",
     "WebClient",
-    "WebFailed",
     "WebRequestFailed",
     "WebResponse",
     "create_tls_context",
@@ -97,7 +95,6 @@ class WebClient:
         self._pool: ClientSession | None = None
         self._in_flight = 0
 
-    @renamed_parameters(seconds="timeout_seconds")
     async def send_request(
         self,
         method: str,
@@ -174,16 +171,3 @@ class WebClient:
 
 send_request: Final = WebClient(is_pooled=False).send_request
 """Send one request over a new connection, for callers that rarely send any; see `WebClient.send_request`."""
-
-
-keep_released_names(
-    __name__,
-    WebAnswer="WebResponse",
-    WebFailed="WebRequestFailed",
-    trusting="create_tls_context",
-    base_address="parse_base_url",
-    ask="send_request",
-    ANSWER_SECONDS_MAX="RESPONSE_TIMEOUT_SECONDS",
-    ANSWER_BYTES_MAX="RESPONSE_BYTES_MAX",
-    ASKING_MAX="CONCURRENT_REQUESTS_MAX",
-)

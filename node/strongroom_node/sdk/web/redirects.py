@@ -3,10 +3,7 @@
 from ipaddress import ip_address
 from urllib.parse import SplitResult, urlsplit
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 
-
-@renamed_parameters(asked="requested")
 def matches_redirect_uri(registered: str, requested: str) -> bool:
     """Return whether a requested URI matches a registered one. Loopback allows any port (RFC 8252, section 7.3)."""
     if registered == requested:
@@ -31,6 +28,3 @@ def _is_loopback(host: str | None) -> bool:
         return host == "localhost" or ip_address(host or "").is_loopback
     except ValueError:
         return False
-
-
-keep_released_names(__name__, is_redirect="matches_redirect_uri")

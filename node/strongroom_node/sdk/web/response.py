@@ -7,7 +7,6 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 
@@ -59,12 +58,3 @@ def is_public(address: str) -> bool:
         elif any(parsed_address in network for network in _TRANSLATED_NETWORKS):
             return False
     return parsed_address.is_global and not parsed_address.is_multicast
-
-
-keep_released_names(
-    __name__,
-    INSIDE="INTERNAL_ADDRESS_MESSAGE",
-    WebAnswer="WebResponse",
-    WebFailed="WebRequestFailed",
-    WebTooLarge="WebResponseTooLarge",
-)

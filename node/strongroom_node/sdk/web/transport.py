@@ -16,7 +16,6 @@ from yarl import URL
 
 from strongroom_client.common.proxies import select_proxy
 from strongroom_cluster.write_tracker import record_external_call
-from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.web._header_limits import HeadersTooLarge, apply_header_limits
 from strongroom_node.sdk.web.response import (
     INTERNAL_ADDRESS_MESSAGE,
@@ -107,7 +106,6 @@ def open_pooled_session() -> aiohttp.ClientSession:
     return open_session(aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_CONNECTION_SECONDS))
 
 
-@renamed_parameters(seconds="timeout_seconds")
 async def exchange(
     method: str,
     url: str,

@@ -26,7 +26,7 @@ def describe_field(field: Field) -> dict[str, Any]:
     """Return the extensions of a field's schema."""
     return _build_extensions(
         {
-            "of": field.values_from or field.of,
+            "of": field.values_from,
             "common": field.common,
             "base64": field.base64,
             "comma-separated": field.is_comma_separated and field.schema.get("type") == "array",

@@ -54,17 +54,6 @@ async def test_unresponsive_server_times_out():
             await web.send_request("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", timeout_seconds=0.05)
 
 
-async def test_deprecated_timeout_keyword_still_applies():
-    with socket.socket() as silent:
-        silent.bind(("127.0.0.1", 0))
-        silent.listen()
-        with (
-            pytest.warns(DeprecationWarning, match="use timeout_seconds"),
-            pytest.raises(web.WebRequestFailed, match="no response within 0 seconds"),
-        ):
-            await web.send_request("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", seconds=0.05)
-
-
 @pytest.mark.guarantee(label="G38")
 async def test_concurrent_requests_per_server_are_limited(server, monkeypatch):
     monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 2)

@@ -1,16 +1,13 @@
 """The OpenAPI document's hints for the web UI: one mount at a time, references, and reads with side effects."""
 
 import json
-from dataclasses import dataclass
 
 import pytest
 from support.harness.node import running_node
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry
-from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Where
-from strongroom_node.system.openapi.hints import describe_field
 
 TYPES = {
     **{name: engine_registry.load_engine_type(name) for name in engine_registry.BUILTIN},
@@ -36,15 +33,6 @@ async def test_mount_parameter_limits_the_openapi_document_to_one_mount_visible_
         assert paths["/team/transit/sign/{name}"]["x-strongroom-offered-if"][0]["supports_signing"] is True
         assert (await read_document(node, "", mount="team/transit/"))["paths"] == {}
         assert "/sys/health" in (await read_document(node))["paths"]
-
-
-def test_field_subclass_of_a_plugin_can_use_the_deprecated_alias_of_values_from():
-    @dataclass(frozen=True)
-    class RoleName(Text):
-        of: str = "roles"
-
-    assert describe_field(RoleName())["x-strongroom-of"] == "roles"
-    assert describe_field(RoleName(of="keys"))["x-strongroom-of"] == "keys"
 
 
 def test_a_read_that_needs_the_active_node_declares_its_side_effects():

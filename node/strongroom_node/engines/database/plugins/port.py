@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol, runtime_checkable
 
 from strongroom_node.engines.database.statements import Dialect, Statement
-from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 CHANGE_TIMEOUT_SECONDS: Final = 5
@@ -74,7 +73,6 @@ class ConnectionURL:
     """The names of the unknown options, which have no effect."""
 
 
-@renamed_fields(may_outlast="may_outlast_timeout")
 @dataclass(frozen=True, slots=True)
 class ServerInfo:
     """Properties of a database server."""
@@ -85,7 +83,6 @@ class ServerInfo:
     """Whether a change may continue after its timeout."""
 
 
-@renamed_fields(authority="ca_certificates", takes_any="skip_verify")
 @dataclass(frozen=True, slots=True)
 class TLSFiles:
     """A connection's CA certificates, client certificate and key, in PEM."""
@@ -99,7 +96,6 @@ class TLSFiles:
     """Whether to skip verification of the server's certificate."""
 
 
-@renamed_fields(written="original_text")
 @dataclass(frozen=True, slots=True)
 class UserChange:
     """Statements for one user, with their placeholders filled in."""

@@ -16,7 +16,6 @@ from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.aws._codes import OUTAGE_CODES
 from strongroom_node.sdk.cloud.aws._session import create_session, resolve_keys
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
@@ -117,7 +116,6 @@ def resolve_endpoint(service: str, region: str) -> tuple[str, str]:
     return override or f"https://{host}", signing_region
 
 
-@renamed_members(ask="call")
 class AWS:
     """An AWS client that signs calls with the given credentials. `now` returns Unix seconds."""
 
@@ -285,18 +283,3 @@ def _parse_xml(body: bytes) -> ET.Element | None:
         return None if "<!" in text else ET.fromstring(text)  # noqa: S314 - see above
     except (UnicodeError, ET.ParseError):
         return None
-
-
-keep_released_names(
-    __name__,
-    endpoint_url="build_endpoint_url",
-    MISSING="NO_SUCH_ENTITY",
-    AWSAway="AWSUnavailable",
-    AWSRefused="AWSErrorResponse",
-    place_of="resolve_endpoint",
-    temporary_keys="parse_temporary_credentials",
-    keys_of_node="load_node_credentials",
-    describe_refusal="describe_aws_error",
-    RETRY_DELAY_SECONDS="RETRY_BACKOFF.initial_seconds",
-    ENTERPRISE_ANSWER="ENTERPRISE_RESPONSE",
-)

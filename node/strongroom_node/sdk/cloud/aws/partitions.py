@@ -6,8 +6,6 @@ Source: botocore, `data/partitions.json` and `data/endpoints.json`
 import re
 from typing import Final, NamedTuple
 
-from strongroom_node.sdk.deprecation import keep_released_names
-
 REGION: Final = r"[a-z]{2,4}(-[a-z]{2,12}){1,3}-\d{1,2}"
 """The regular expression of a region name.
 
@@ -61,8 +59,3 @@ def find_region_partition(region: str) -> Partition:
     return next(
         (partition for partition in _OTHER_PARTITIONS.values() if region.startswith(partition.regions)), _COMMERCIAL
     )
-
-
-keep_released_names(
-    __name__, partition_named="get_partition", address_of="build_service_host", partition_of="find_region_partition"
-)

@@ -13,14 +13,12 @@ import msgspec
 
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorResponse, describe_aws_error, list_members
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.rotation import root as root_rotation  # noqa: F401  -- holds successors of released names
 from strongroom_node.sdk.rotation.root import RootKey, RootRotation
 from strongroom_node.sdk.web._engine import WebEngine
 from strongroom_storage.transaction import Transaction
@@ -173,19 +171,4 @@ PATHS = (
         help="Replace the configured access key with one that only this cluster knows.",
         title="Rotate the root credentials",
     ),
-)
-
-
-ROTATION_RECORDS: Final = Records("root-rotation", KeyRotation)
-"""The rotation in progress, for plugins of earlier releases that read it."""
-
-keep_released_names(
-    __name__,
-    KEY_TRIES="KEY_ATTEMPTS",
-    Change="KeyRotation",
-    CHANGE="ROTATION_RECORDS",
-    KeyNotPropagated="root_rotation.KeyNotPropagated",
-    NotYet="root_rotation.KeyNotPropagated",
-    TASK="root_rotation.TASK",
-    TASK_SECONDS="root_rotation.RESUME_DELAY_SECONDS",
 )

@@ -13,7 +13,6 @@ from strongroom_client.auth.azure_host import AzureIdentityUnreachable, fetch_ho
 from strongroom_client.errors import CredentialsUnavailable
 from strongroom_node.sdk.cloud.rest import CloudError, ErrorCause, ErrorDetails, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
-from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.web import WebResponse
 
@@ -146,7 +145,6 @@ def require_text(document: Mapping[str, Any], name: str) -> str:
     return value
 
 
-@renamed_members(get_tokens="get_token_cache", find_graph="find_graph_object")
 class AzureClient:
     """Calls Azure as one identity, and caches its access tokens.
 

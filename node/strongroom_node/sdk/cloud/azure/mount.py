@@ -8,7 +8,6 @@ import msgspec
 from msgspec.structs import replace
 
 from strongroom_node.sdk.cloud.azure.client import AzureClient, AzureCredentials, create_rest_client, find_environment
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Ignored, Int, Text, Unsupported
@@ -193,6 +192,3 @@ class AzureEngine(Engine, Generic[Config]):
         if self._client is None or self._client.credentials != credentials:
             self._client = AzureClient(credentials, self.rest)
         return self._client
-
-
-keep_released_names(__name__, VARIABLES="ENVIRONMENT_VARIABLES")

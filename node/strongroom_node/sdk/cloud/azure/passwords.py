@@ -6,7 +6,6 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_node.sdk.cloud.azure.client import CONFLICT_CODE, AzureClient, quote_segment, require_text
 from strongroom_node.sdk.cloud.rest import CloudError
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 
 CONFLICT_TIMEOUT_SECONDS: Final = 20.0
@@ -100,6 +99,3 @@ async def remove_password(client: AzureClient, object_id: str, name: str, key_id
         else:
             is_removed = True
     return is_removed
-
-
-keep_released_names(__name__, retry_addition="retry_add_password")

@@ -25,7 +25,6 @@ from strongroom_node.sdk.cloud.rest import CloudError, ErrorCause, ErrorDetails,
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, parse_pem_blocks
 from strongroom_node.sdk.crypto.keys import load_private_key, validate_private_key
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebResponse
@@ -296,6 +295,3 @@ async def _log_in_as_host() -> AccessToken:
     except CredentialsUnavailable as error:
         raise SystemRejected(str(error)) from None
     return AccessToken(identity.token, identity.expires_in)
-
-
-keep_released_names(__name__, parse_placeholder="parse_placeholder_key_file")

@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.parsing.encoding import encode_base64
 
 _POLYNOMIAL: Final = 0x82F63B78  # Castagnoli's, reflected
@@ -29,6 +28,3 @@ def compute_crc32c(content: bytes) -> int:
 def encode_with_checksum(name: str, content: bytes) -> dict[str, str]:
     """Return a field of a Cloud KMS request together with its checksum."""
     return {name: encode_base64(content), f"{name}Crc32c": str(compute_crc32c(content))}
-
-
-keep_released_names(__name__, encode_checked="encode_with_checksum")

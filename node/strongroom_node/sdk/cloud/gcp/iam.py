@@ -18,7 +18,6 @@ from strongroom_node.sdk.cloud.gcp.client import (
 )
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.cloud.tokens import TokenCache
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 from strongroom_node.sdk.parsing.encoding import decode_base64
 
@@ -171,6 +170,3 @@ async def _is_key_missing(gcp: GCPClient, account: AccountName, key_id: str, err
         return all(key.id != key_id for key in await list_keys(gcp, account))
     except CloudError as lookup_error:
         return is_not_found(lookup_error)
-
-
-keep_released_names(__name__, may_be_too_new="may_be_propagating", is_key_limit="may_be_key_limit_error")
