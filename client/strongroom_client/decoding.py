@@ -1,51 +1,30 @@
-"""Strict decoding of users' files: no byte is replaced, and errors name the line."""
+"""Strict decoding of users' files as UTF-8. Errors name the cause and the remedy, and quote nothing from the file."""
 
-import codecs
-from typing import Final
-
-_BOMS: Final = (
-    (codecs.BOM_UTF8, "UTF-8"),
-    (codecs.BOM_UTF32_LE, "UTF-32"),  # before UTF-16, whose BOM is a prefix of this one
-    (codecs.BOM_UTF32_BE, "UTF-32"),
-    (codecs.BOM_UTF16_LE, "UTF-16"),
-    (codecs.BOM_UTF16_BE, "UTF-16"),
-)
-
-
-def detect_bom(content: bytes) -> str:
-    """Return the encoding indicated by a leading byte-order mark, or an empty string without one."""
-    return next((name for bom, name in _BOMS if content.startswith(bom)), "")
+import re
 
 
 def decode_document(content: bytes, name: str) -> str:
-    """Decode a policy, JSON or PEM document in the encoding of its byte-order mark, or else as UTF-8.
-
-    Raises ValueError with the file, the line and the cause.
-    """
-    encoding = detect_bom(content)
-    try:
-        text = content.decode("utf-8-sig" if encoding == "UTF-8" else encoding or "utf-8")
-    except UnicodeDecodeError as error:
-        raise ValueError(_describe_decode_error(error, name, encoding or "UTF-8")) from error
-    if "\r" in text and "\n" not in text:
-        text = text.replace("\r", "\n")  # otherwise a comment on the first line would swallow the rest
-    if "\x00" in text:
-        line = text.count("\n", 0, text.index("\x00")) + 1
-        raise ValueError(f"{name} is not UTF-8 text: line {line} contains a NUL byte")
+    """Decode a policy, configuration or token, with or without a byte-order mark. Raises ValueError."""
+    if b"\0" in content:  # UTF-16 without a byte-order mark is often valid UTF-8
+        raise ValueError(_describe_encoding(content, content.index(b"\0"), name))
+    text = decode_value(content, name).removeprefix("\ufeff")
+    if lone_cr := re.search(r"\r[^\r\n]", text):  # a comment would swallow the lines after it
+        line = text.count("\n", 0, lone_cr.start()) + 1
+        raise ValueError(f"{name} has a CR without LF in line {line}; save it with LF or CRLF line endings")
+    if text.endswith("\x1a"):  # it would become part of the last value
+        raise ValueError(f"{name} ends with Ctrl+Z, the end-of-file mark of DOS; remove that character")
     return text
 
 
 def decode_value(content: bytes, name: str) -> str:
-    """Decode a value that must stay byte-exact, which only UTF-8 allows. Raises ValueError like `decode_document`."""
+    """Decode a value that must stay byte-exact. Raises ValueError."""
     try:
-        return content.decode("utf-8")
+        return content.decode()
     except UnicodeDecodeError as error:
-        encoding = detect_bom(content)
-        if encoding not in {"", "UTF-8"}:
-            raise ValueError(f"{name} is {encoding}, not UTF-8") from error
-        raise ValueError(_describe_decode_error(error, name, "UTF-8")) from error
+        raise ValueError(_describe_encoding(content, error.start, name)) from None
 
 
-def _describe_decode_error(error: UnicodeDecodeError, name: str, encoding: str) -> str:
-    line = error.object.count(b"\n", 0, error.start) + 1
-    return f"{name} is not {encoding}: line {line} has the byte 0x{error.object[error.start]:02x}"
+def _describe_encoding(content: bytes, offset: int, name: str) -> str:
+    line = content.count(b"\n", 0, offset) + 1
+    cause = "it has NUL bytes, like UTF-16 or binary data" if b"\0" in content else f"line {line} has another encoding"
+    return f"{name} is not UTF-8: {cause}; save it as UTF-8"

@@ -120,7 +120,11 @@ def test_credential_file_that_was_replaced_during_a_login_is_not_removed(tmp_pat
 
 @pytest.mark.parametrize(
     ("content", "reason"),
-    [(b" \n", "is empty"), (b"MARKED\xe9", "not valid UTF-8 text$"), (b"a" * (2 << 20), "longer")],
+    [
+        (b" \n", "is empty"),
+        (b"MARKED\xe9", "line 1 has another encoding; save it as UTF-8$"),
+        (b"a" * (2 << 20), "longer"),
+    ],
     ids=range(3),
 )
 async def test_an_unusable_credential_file_is_reported_with_the_cause(session, tmp_path, content, reason):

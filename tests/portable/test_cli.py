@@ -106,7 +106,7 @@ def test_values_from_an_argument_a_file_and_stdin_are_unchanged(cli):
     assert cli.run("kv", "get", "-field=file", "secret/values") == TEXT
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_policy_saved_on_windows_takes_effect(cli, encoding):
     policy = 'path "secret/data/ready" {\r\n  capabilities = ["read"]\r\n}\r\n'
     (cli.home / "policy.hcl").write_bytes(policy.encode(encoding))

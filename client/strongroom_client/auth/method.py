@@ -122,10 +122,7 @@ class Credential:
             content = file.read(FILE_BYTES_MAX + 1)
         if len(content) > FILE_BYTES_MAX:
             raise ValueError(f"the file is longer than {FILE_BYTES_MAX} bytes")
-        try:
-            text = decode_document(content, "the file")
-        except ValueError:
-            raise ValueError("the file is not valid UTF-8 text") from None  # the original message quotes a byte
+        text = decode_document(content, "the file")
         value = text.rstrip("\r\n") if self._keep_spaces else text.strip()
         if not value:
             raise ValueError("the file is empty")

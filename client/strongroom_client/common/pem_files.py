@@ -35,10 +35,10 @@ def diagnose_pem(data: bytes, name: str, pem_type: str) -> str:
         reason = "it is empty"
     elif labels:
         reason = f"it holds {labels[0]}"
-    elif data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        reason = "it is UTF-16, save it as UTF-8"
     elif data.startswith(b"\x30"):
         reason = "it is DER; convert it to PEM with openssl"
+    elif b"\0" in data:
+        reason = "it has NUL bytes, like UTF-16 or binary data; save it as PEM in UTF-8"
     else:
         reason = f'no line begins with "-----BEGIN {pem_type}-----"'
     return f"{name}: no {_PEM_TYPE_DESCRIPTIONS[pem_type]} in PEM: {reason}"

@@ -1,11 +1,12 @@
 """Loading of TLS certificates and keys from users' files. Errors name the file and the cause."""
 
+import codecs
 import os
 import ssl
 from typing import Final
 
 from strongroom_client.common.tls import Verification, create_client_context
-from strongroom_client.decoding import decode_document, detect_bom
+from strongroom_client.decoding import decode_document
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings
 
@@ -99,15 +100,13 @@ def _load_cas(context: ssl.SSLContext, settings: Settings) -> None:
 
 
 def _load_ca_file(context: ssl.SSLContext, path: str) -> None:
-    """Trust the certificates in a file: DER, or PEM, which may have a byte-order mark or CR line endings."""
+    """Trust the certificates in a file: DER, or PEM, which may have a byte-order mark."""
     content = _read_file(path)
     try:
         if content.startswith(_DER_SEQUENCE_TAG):
             context.load_verify_locations(cadata=content)
-        elif detect_bom(content):  # OpenSSL would skip the first certificate, or all of them
+        elif content.startswith(codecs.BOM_UTF8):  # OpenSSL before 3.0 would skip the first certificate
             context.load_verify_locations(cadata=_strip_non_ascii(_decode_file(content, path)))
-        elif b"\r" in content and b"\n" not in content:
-            context.load_verify_locations(cadata=_strip_non_ascii(content.replace(b"\r", b"\n").decode("latin-1")))
         else:
             context.load_verify_locations(cafile=path)
     except ssl.SSLError as error:
@@ -122,8 +121,6 @@ def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> No
 
     for path, label in ((cert, CERTIFICATE), (key, KEY)):
         content = _read_file(path)
-        if bom := detect_bom(content):
-            raise _build_load_error(f"{path} begins with the byte-order mark of {bom}: save it as UTF-8 without one")
         if b"\r" in content and b"\n" not in content and not content.startswith(_DER_SEQUENCE_TAG):
             raise _build_load_error(f"{path} has CR line endings: convert them to LF")
         if (diagnosis := diagnose_pem(content, path, label)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms

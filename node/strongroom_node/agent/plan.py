@@ -1,6 +1,5 @@
 """Everything that the agent reads and checks before it starts. `-check` stops after this step."""
 
-import codecs
 from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import SplitResult
@@ -57,15 +56,17 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
     errors += _iter_denylist_errors(config)
     errors += [
-        f"{template.config.source} is UTF-16, so it would be copied without being rendered; save it as UTF-8"
+        f"{template.config.source} is UTF-16 or UTF-32, so it would be copied without being rendered; save it as UTF-8"
         for template in templates
-        if _is_utf16(template.source)
+        if _has_hidden_actions(template)
     ]
     return AgentPlan(config, tuple(templates), settings, _build_log_settings(config), tuple(notices), tuple(errors))
 
 
-def _is_utf16(source: bytes) -> bool:
-    return source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"{\0{" in source
+def _has_hidden_actions(template: LoadedTemplate) -> bool:
+    """Check if NUL bytes split every delimiter. A template is not decoded, because its text is copied byte for byte."""
+    delimiter = (template.config.left_delimiter or "{{").encode()
+    return delimiter not in template.source and delimiter in template.source.replace(b"\0", b"")
 
 
 def _iter_denylist_errors(config: AgentConfig) -> Iterator[str]:

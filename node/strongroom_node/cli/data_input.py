@@ -22,9 +22,7 @@ _SSH_KEY: Final = re.compile(r"(ssh|ecdsa|sk)-\S+ AAAA")
 _SOURCE_CODE_KEY: Final = re.compile(r"\w+_statements|policy|policy_document")
 _SOURCE_CODE_START: Final = re.compile(r'\s*(\{\s*"|\[\s*[{"]|path\s+"|(ALTER|CREATE|DROP|GRANT|REVOKE) [A-Z]+ )')
 """The start of JSON, a policy or SQL."""
-_BASE64_HINT: Final = (
-    "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
-)
+_BASE64_HINT: Final = "{reason}, or send it as base64: base64 -w0 {file} | strongroom ... {key}=-"
 _BASE64_LINE: Final = re.compile(r"(?![\da-fA-F]+$)(?:[\w+/-]{60}|[\w+/-]{64}|[\w+/-]{76})", re.ASCII)
 """A full line of base64, base64url or base32. Encoders wrap their output after 60, 64 or 76 characters."""
 _BASE64_CONTINUATION: Final = re.compile(r"(?=(?:.{4}){1,19}$)[\w+/-]+(?:==+|[AEIMQUYcgkosw048]=)?", re.ASCII)

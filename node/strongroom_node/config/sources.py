@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.decoding import decode_document
 from strongroom_node.config.report import ConfigInvalid, NoticeCollector
 from strongroom_node.hcl import HCLError, Limits, ObjectValue, parse
 
@@ -114,8 +115,6 @@ def _read_config_file(file: Path) -> str:
     if len(raw) > FILE_BYTES_MAX:
         raise ConfigInvalid(f"{file}: larger than {FILE_BYTES_MAX} bytes")
     try:
-        return raw.decode()
-    except UnicodeDecodeError as error:
-        line = raw.count(b"\n", 0, error.start) + 1
-        hint = "it is UTF-16" if raw.startswith((b"\xff\xfe", b"\xfe\xff")) else f"see line {line}"
-        raise ConfigInvalid(f"{file}: not UTF-8, {hint}; save it as UTF-8") from None
+        return decode_document(raw, str(file))
+    except ValueError as error:
+        raise ConfigInvalid(str(error)) from None

@@ -37,7 +37,7 @@ class FileTokenHelper:
         self.path = path
 
     def get(self) -> str:
-        """Return the file's stripped contents, decoded as an editor or a Windows shell may have encoded them."""
+        """Return the file's stripped contents."""
         try:
             with open(self.path, "rb") as file:  # noqa: PTH123  -- pathlib costs 5 ms at each start
                 token = decode_document(file.read(TOKEN_BYTES_MAX), self.path).strip()

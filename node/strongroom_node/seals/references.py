@@ -49,10 +49,12 @@ def resolve_text(value: str) -> str:
     content = resolve_bytes(value)
     if len(content) > FILE_BYTES_MAX:
         raise ReferenceInvalid(f"refers to {value}, which is larger than {FILE_BYTES_MAX} bytes")
+    if b"\0" in content:
+        raise ReferenceInvalid(f"refers to {value}, which is not UTF-8 text, but may be UTF-16; save it as UTF-8")
     try:
         text = content.decode("utf-8-sig").strip()
     except UnicodeDecodeError:
-        raise ReferenceInvalid(f"refers to {value}, which is not UTF-8 text") from None
+        raise ReferenceInvalid(f"refers to {value}, which is not UTF-8 text; save it as UTF-8") from None
     if not text:
         raise ReferenceInvalid(f"refers to {value}, which is empty")
     return text

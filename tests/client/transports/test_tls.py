@@ -33,13 +33,12 @@ def saved(path: Path, content: str | bytes) -> str:
     return str(path)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "latin-1"])
 def test_every_ca_in_a_bundle_is_trusted(tmp_path: Path, bundle: str, encoding: str) -> None:
     for text in (
         bundle,
         bundle.removeprefix("# Prüfstelle\n"),
         bundle.replace("\n", "\r\n"),
-        bundle.replace("\n", "\r"),
     ):
         context = create_tls_context(Settings(ca_cert=saved(tmp_path / "ca.pem", text.encode(encoding))))
         assert len(context.get_ca_certs()) == 2
@@ -71,7 +70,14 @@ def test_ca_bundle_can_be_read_from_a_pipe(tmp_path: Path, bundle: str) -> None:
             ": no certificate in PEM: it holds PRIVATE KEY",
         ),
         (b"-----BEGIN CERTIFICATE-----\nYQ==\n-----END CERTIFICATE-----\n", ": the certificate is corrupt"),
-        ("-----BEGIN".encode("utf-16-le"), " is not UTF-8 text: line 1 contains a NUL byte"),
+        (
+            "-----BEGIN".encode("utf-16-le"),
+            " is not UTF-8: it has NUL bytes, like UTF-16 or binary data; save it as UTF-8",
+        ),
+        (
+            b"-----BEGIN CERTIFICATE-----\rYQ==\r",
+            " has a CR without LF in line 1; save it with LF or CRLF line endings",
+        ),
     ],
 )
 def test_invalid_ca_file_is_reported_with_its_path_and_the_cause(tmp_path: Path, content: bytes, reason: str) -> None:
@@ -86,13 +92,20 @@ def test_invalid_ca_file_is_reported_with_its_path_and_the_cause(tmp_path: Path,
 def test_client_certificate_error_names_the_invalid_file(tmp_path: Path, own: tuple[str, str, str]) -> None:
     cert, key, other = (saved(tmp_path / name, text) for name, text in zip("cko", own, strict=True))
     create_tls_context(Settings(client_cert=cert, client_key=key))
-    encoding = saved(tmp_path / "m", "\ufeff" + own[0])
+    with_bom = [
+        saved(tmp_path / name, "\ufeff" + text.replace("\n", "\r\n")) for name, text in zip("ab", own, strict=False)
+    ]
+    create_tls_context(Settings(client_cert=with_bom[0], client_key=with_bom[1]))
+    utf16 = saved(tmp_path / "m", own[0].encode("utf-16"))
     for files, reason in (
         ((cert, "/none.pem"), "open /none.pem: no such file or directory"),
         ((key, key), f"{key}: no certificate in PEM: it holds EC PRIVATE KEY"),
         ((cert, cert), f"{cert}: no private key in PEM: it holds CERTIFICATE"),
         ((cert, other), f"the private key in {other} does not match the certificate in {cert}"),
-        ((encoding, key), f"{encoding} begins with the byte-order mark of UTF-8: save it as UTF-8 without one"),
+        (
+            (utf16, key),
+            f"{utf16}: no certificate in PEM: it has NUL bytes, like UTF-16 or binary data; save it as PEM in UTF-8",
+        ),
     ):
         with pytest.raises(SettingsInvalid) as refused:
             create_tls_context(Settings(client_cert=files[0], client_key=files[1]))

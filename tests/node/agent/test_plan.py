@@ -72,7 +72,7 @@ def test_only_unused_telemetry_settings_cause_a_warning(load):
     assert gauge_notice.startswith("usage_gauge_period of telemetry has no effect in the agent")
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32-be"])
 def test_utf16_template_is_rejected(load, tmp_path, encoding):
     (tmp_path / "a.tpl").write_text('{{ env "A" }}', encoding)
     plan = load('template {\n source = "a.tpl"\n destination = "out"\n}')
@@ -87,4 +87,4 @@ def test_template_error_for_a_key_with_a_dash_suggests_the_index_function(load):
 def test_unreadable_configuration_causes_no_warning_about_exit_after_auth(tmp_path):
     (tmp_path / "a.hcl").write_text(AUTO_AUTH + format_template(), "utf-16")
     plan = load_plan(AgentOptions(config_paths=(f"{tmp_path}/a.hcl",), environ={}, overrides={"exit_after_auth": True}))
-    assert (plan.notices, "it is UTF-16" in str(*plan.errors)) == ((), True)
+    assert (plan.notices, "like UTF-16" in str(*plan.errors)) == ((), True)

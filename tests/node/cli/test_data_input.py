@@ -215,8 +215,8 @@ def test_non_utf8_argument_is_rejected(strongroom, vault: FakeVault) -> None:
     assert {request.method for request in vault.requests} == {"GET"}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_json_file_with_a_byte_order_mark_is_decoded(tmp_path: Path, encoding: str) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_json_file_with_or_without_a_byte_order_mark_is_decoded(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "d.json"
     path.write_bytes('{"a": "Grüße", "n": 1.10}\r\n'.encode(encoding))
     data = parse_arguments(f"@{path}")

@@ -575,7 +575,7 @@ def test_join_rejects_a_path_in_place_of_pem(strongroom, vault: FakeVault, tmp_p
         assert (outcome.code, outcome.out) == (1, "")
         assert outcome.err.endswith(f"write -{flag}=@PATH\n")
     path = tmp_path / "ca.pem"
-    path.write_bytes("-----BEGIN CERTIFICATE-----\n".encode("utf-16"))
+    path.write_bytes("-----BEGIN CERTIFICATE-----\n".encode("utf-8-sig"))
     vault.add_response("POST", "sys/storage/raft/join", {"joined": True})
     strongroom("operator", "raft", "join", f"-leader-ca-cert=@{path}", "https://a")
     assert [request.json["leader_ca_cert"] for request in vault.requests] == ["-----BEGIN CERTIFICATE-----\n"]

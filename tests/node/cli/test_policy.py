@@ -11,8 +11,8 @@ from strongroom_node.policy import capability
 RULES = 'path "secret/data/Grüße" {\n  capabilities = ["read"]\n}\n'
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_policy_file_is_decoded_by_its_byte_order_mark(
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_policy_file_is_decoded_with_or_without_a_byte_order_mark(
     strongroom, vault: FakeVault, tmp_path: Path, encoding: str
 ) -> None:
     vault.add_response("PUT", "sys/policies/acl/app", status=204)
@@ -27,9 +27,12 @@ def test_non_utf8_policy_is_rejected_from_file_and_stdin(strongroom, vault: Fake
     path = tmp_path / "p.hcl"
     path.write_bytes(b"# a\n" + RULES.encode("latin-1"))
     from_file = strongroom("policy", "write", "app", str(path))
-    assert from_file.err == f"Error opening policy file: {path} is not UTF-8: line 2 has the byte 0xfc\n"
+    assert (
+        from_file.err
+        == f"Error opening policy file: {path} is not UTF-8: line 2 has another encoding; save it as UTF-8\n"
+    )
     from_input = strongroom("policy", "write", "app", "-", stdin=path.read_bytes())
-    assert from_input.err == "standard input is not UTF-8: line 2 has the byte 0xfc\n"
+    assert from_input.err == "standard input is not UTF-8: line 2 has another encoding; save it as UTF-8\n"
     assert 0 not in {from_file.code, from_input.code}
     assert vault.requests == []
 

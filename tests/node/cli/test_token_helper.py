@@ -51,15 +51,15 @@ def test_trailing_newline_in_the_token_file_is_ignored(tmp_path: Path) -> None:
     assert load_token_helper({"HOME": str(tmp_path)}, ADDRESS).get() == "hvs.abc"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_token_file_with_a_byte_order_mark_and_crlf_is_read(tmp_path: Path, encoding: str) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_token_file_with_crlf_is_read(tmp_path: Path, encoding: str) -> None:
     (tmp_path / ".vault-token").write_bytes("hvs.abc\r\n".encode(encoding))
     assert load_token_helper({"HOME": str(tmp_path)}, ADDRESS).get() == "hvs.abc"
 
 
 @pytest.mark.parametrize(
     ("content", "reason"),
-    [(b"hvs.\xfc", "is not UTF-8: line 1 has the byte 0xfc"), (b"a\nb", "contains several lines")],
+    [(b"hvs.\xfc", "is not UTF-8: line 1 has another encoding"), (b"a\nb", "contains several lines")],
 )
 def test_malformed_token_file_is_reported_with_its_path(tmp_path: Path, content: bytes, reason: str) -> None:
     path = tmp_path / ".vault-token"
@@ -126,13 +126,12 @@ def test_failing_external_helper_is_reported_without_the_token(tmp_path: Path) -
     "content",
     [
         '\ufefftoken_helper = "/x"\r\n'.encode(),
-        'token_helper = "/x"\r\n'.encode("utf-16"),
         b'{"token_helper": "/x"}',
         b'/* token_helper = "/y" */ token_helper = "/x"',
     ],
-    ids=["utf-8-sig", "utf-16", "json", "comment"],
+    ids=["utf-8-sig", "json", "comment"],
 )
-def test_cli_configuration_is_read_in_any_encoding_and_syntax(tmp_path: Path, content: bytes) -> None:
+def test_cli_configuration_is_read_in_any_syntax(tmp_path: Path, content: bytes) -> None:
     (tmp_path / ".vault").write_bytes(content)
     helper = load_token_helper({"HOME": str(tmp_path)}, ADDRESS)
     assert isinstance(helper, ProgramTokenHelper)

@@ -256,7 +256,6 @@ def test_files_directories_and_local_config_are_merged_in_order(tmp_path):
         lambda text: text.encode("utf-8-sig"),
         lambda text: text.replace("\n", "\r\n").encode(),
         lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
-        lambda text: text.replace("\n", "\r").encode(),
         lambda text: text.replace(" = ", "\t=\t").rstrip().encode(),
     ],
 )
@@ -272,10 +271,10 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
     with pytest.raises(ConfigInvalid, match=r"none\.hcl: No such file"):
         load_config([missing], {})
     missing.write_bytes(b"\xff\xfe")
-    with pytest.raises(ConfigInvalid, match=r"none\.hcl: not UTF-8"):
+    with pytest.raises(ConfigInvalid, match=r"none\.hcl is not UTF-8"):
         load_config([missing], {})
     missing.write_bytes('ui = true\ncluster_name = "Gr\xfc\xdfe"'.encode("cp1252"))
-    with pytest.raises(ConfigInvalid, match=r"none\.hcl: not UTF-8, see line 2; save it as UTF-8"):
+    with pytest.raises(ConfigInvalid, match=r"none\.hcl is not UTF-8: line 2 has another encoding; save it as UTF-8"):
         load_config([missing], {})
     missing.write_text("ui = \n\n  yes")
     with pytest.raises(

@@ -45,10 +45,11 @@ def test_unset_variable_is_reported_for_every_credential(kind, name):
     [
         ("token", b"\xef\xbb\xbf \n", "which is empty"),
         ("token", "hunter2".encode("utf-16"), "not UTF-8"),
+        ("token", "hunter2".encode("utf-16-le"), "not UTF-8"),
         ("token", b"hunter2".ljust(FILE_BYTES_MAX + 1), "larger than"),
         ("tls_client_key", b"-----BEGIN hunter2", "the path of a key file"),
     ],
-    ids=["blank", "utf-16", "large", "pem"],
+    ids=["blank", "utf-16", "utf-16-le", "large", "pem"],
 )
 def test_unusable_file_is_reported_without_its_content(name, content, reason, tmp_path):
     (tmp_path / "secret").write_bytes(content)

@@ -114,7 +114,7 @@ def test_text_report_never_wraps_between_a_count_and_its_noun(storage, tmp_path)
     assert lines[4].strip() == "1 oidc provider"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_omit_file_may_be_pasted_from_the_report_on_windows(command, storage, tmp_path, encoding):
     for name in ("a", "b ", "c"):
         storage.put(f"unknown/{name}", {})

@@ -126,12 +126,12 @@ class ClientSuite:
         await wrap(path)
         assert len({(await login.log_in(root)).auth["client_token"] for _ in range(2)}) == 2
 
-    async def test_password_and_token_files_may_have_a_bom_crlf_or_utf16(self, server, root, name, tmp_path: Path):
+    async def test_password_and_token_files_may_have_a_bom_and_crlf(self, server, root, name, tmp_path: Path):
         await root.request("PUT", f"sys/auth/{name}", {"type": "userpass"})
         await root.request("PUT", f"auth/{name}/users/ann", {"password": " pass word "})
         (tmp_path / "password").write_bytes(b"\xef\xbb\xbf pass word \r\n")
         envelope = await userpass("ann", password_file=tmp_path / "password", mount=name).log_in(root)
-        (tmp_path / "token").write_text(envelope.auth["client_token"] + "\r\n", encoding="utf-16")
+        (tmp_path / "token").write_text(envelope.auth["client_token"] + "\r\n", encoding="utf-8-sig")
         async with Client(server.address, login=token_file(tmp_path / "token")) as client:
             assert (await client.read("auth/token/lookup-self"))["meta"] == {"username": "ann"}
 

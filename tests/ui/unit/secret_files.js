@@ -1,3 +1,4 @@
+import { decodeDocument } from "/ui/components/files.js";
 import { formatDotenv } from "/ui/pages/kv/formats/dotenv.js";
 import { parseSecret } from "/ui/pages/kv/formats/index.js";
 
@@ -9,16 +10,24 @@ function describeFailure(run) {
 	}
 }
 
-export function filesImportWithAnyLineEndingAndAByteOrderMark(assertEqual) {
+export function filesImportWithCRLFAndAByteOrderMark(assertEqual) {
 	const files = [
 		'# note\n\nexport a = "x #y" # note\n\tb="1\n2"\n  c=0012  \n',
-		"a='x #y'\nb=\"1\\n2\"\nc=0012\t# note\n\x1a",
+		"a='x #y'\nb=\"1\\n2\"\nc=0012\t# note\n",
 		'\n{"a": "x #y",\n "b": "1\\n2", "c": "0012"}\n',
 		"# note\n---\na: 'x #y' # note\nb: |-\n  1\n  2\n\nc: 0012\n...\n",
 	];
 	for (const file of files)
-		for (const ending of ["\n", "\r\n", "\r"])
+		for (const ending of ["\n", "\r\n"])
 			assertEqual(parseSecret(`\uFEFF${file.replaceAll("\n", ending)}`).data, { a: "x #y", b: "1\n2", c: "0012" });
+}
+
+export function onlyUTF8WithLFOrCRLFIsDecoded(assertEqual) {
+	const toBytes = (text) => Uint8Array.from(text, (character) => character.charCodeAt(0));
+	const decode = (text) => describeFailure(() => decodeDocument(toBytes(text), "f"));
+	assertEqual(decode("\xef\xbb\xbfa\r\n\xc3\xbc"), 'accepted: "a\\r\\nü"');
+	const causes = { "\xff\xfea\0": "UTF-16", "a\0": "UTF-16", "\xfc": "not UTF-8", "#\ra\n": "CR", "a\x1a": "Ctrl+Z" };
+	for (const [text, cause] of Object.entries(causes)) assertEqual([text, decode(text).includes(cause)], [text, true]);
 }
 
 export function yamlKeepsItsStructureAndTheTextOfNumbers(assertEqual) {

@@ -3,7 +3,7 @@
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
 
-from strongroom_client.decoding import decode_document, detect_bom
+from strongroom_client.decoding import decode_document
 from strongroom_node.cli.errors import UsageFailed
 
 KEY_BYTES_MAX = 1024 * 1024
@@ -29,7 +29,7 @@ def read_key(flag: str, key_file: str) -> str:
         raise UsageFailed(f'invalid value "{key_file}" for flag -{flag}: open {path}: {reason}') from error
     if len(content) > KEY_BYTES_MAX:
         raise UsageFailed(f'invalid value "{key_file}" for flag -{flag}: the file is longer than {KEY_BYTES_MAX} bytes')
-    if detect_bom(content):
+    if not b"\x80" <= content[:1] < b"\xef":  # a binary key starts with a packet tag (RFC 9580 §4.2)
         try:
             content = decode_document(content, path).encode()
         except ValueError as error:

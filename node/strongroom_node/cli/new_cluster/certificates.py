@@ -11,9 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem
-from strongroom_client.decoding import detect_bom
 from strongroom_node.cli.errors import UsageFailed
-from strongroom_node.cli.new_cluster.directory import decode_text
 from strongroom_node.cli.new_cluster.hosts import Host
 
 CA_LIFETIME: Final = timedelta(days=3650)
@@ -35,7 +33,6 @@ def generate_key() -> bytes:
 
 def parse_key(pem: bytes, name: str) -> PrivateKey:
     """Parse a private key. Raises UsageFailed, with `name` in the message."""
-    pem = _normalize_pem(pem, name)
     try:
         key = serialization.load_pem_private_key(pem, None)
     except TypeError:
@@ -49,16 +46,10 @@ def parse_key(pem: bytes, name: str) -> PrivateKey:
 
 def parse_certificates(pem: bytes, name: str) -> list[x509.Certificate]:
     """Parse the certificates in a file, and ignore its other blocks. Raises UsageFailed."""
-    pem = _normalize_pem(pem, name)
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
         raise UsageFailed(diagnose_pem(pem, name, CERTIFICATE) or f"{name} has no valid certificate in PEM") from None
-
-
-def _normalize_pem(pem: bytes, name: str) -> bytes:
-    """Decode a file that has a byte-order mark. Without one, the text between its blocks may have any encoding."""
-    return decode_text(pem, name).encode() if detect_bom(pem) else b"\n".join(pem.splitlines())
 
 
 def has_names(certificate: x509.Certificate, hosts: Sequence[Host]) -> bool:

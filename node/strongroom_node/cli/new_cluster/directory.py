@@ -29,9 +29,9 @@ class InputFile:
 
 
 def decode_text(content: bytes, name: str) -> str:
-    """Decode a file as any editor saves it, and normalize its line ends. Raises UsageFailed."""
+    """Decode a file, and normalize its line ends. Raises UsageFailed."""
     try:
-        return decode_document(content, name).replace("\r\n", "\n").replace("\r", "\n")
+        return decode_document(content, name).replace("\r\n", "\n")
     except ValueError as error:
         raise UsageFailed(str(error)) from None
 

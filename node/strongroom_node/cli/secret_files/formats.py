@@ -22,9 +22,7 @@ def parse_secret(text: str, name: str = "", *, is_verbatim: bool = False) -> tup
     Unless `is_verbatim` is set, a Kubernetes manifest or an API response yields the values in it, and a file without
     keys is an error. Raises ValueError, which never has a value in it.
     """
-    if "\0" in text:
-        raise ValueError("This is not UTF-8 text. Save the file as UTF-8.")
-    text = text.lstrip("\ufeff").removesuffix("\x1a")  # DOS tools end a file with Ctrl+Z
+    text = text.lstrip("\ufeff")  # a tool may have added a second byte-order mark
     data, warnings = _parse_by_content(text, name, is_verbatim=is_verbatim)
     if is_verbatim:
         return data, warnings

@@ -33,17 +33,23 @@ async function readFile(file, { onfile, isBinary = false }) {
 	if (isBinary) return onfile("", file);
 	if (file.size > TEXT_MEBIBYTES_MAX * 2 ** 20)
 		throw new Error(`${file.name} is larger than ${TEXT_MEBIBYTES_MAX} MiB.`);
-	const bytes = await file.arrayBuffer();
-	const [first, second] = new Uint8Array(bytes);
-	// PowerShell and Notepad write UTF-16, with a byte order mark.
-	const encoding = { 65534: "utf-16le", 65279: "utf-16be" }[first * 256 + second] ?? "utf-8";
+	return onfile(decodeDocument(await file.arrayBuffer(), file.name), file);
+}
+
+/** Decode a file as UTF-8, by the rules of the CLI's `decode_document`. Throws an Error with the cause and the remedy. */
+export function decodeDocument(bytes, name) {
+	if (new Uint8Array(bytes).includes(0))
+		throw new Error(`${name} is not UTF-8 text: it has NUL bytes, like UTF-16 or binary data. Save it as UTF-8.`);
 	let text;
 	try {
-		text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+		text = new TextDecoder("utf-8", { fatal: true }).decode(bytes);
 	} catch {
-		throw new Error(`${file.name} is not UTF-8 text.`);
+		throw new Error(`${name} is not UTF-8 text. Save it as UTF-8.`);
 	}
-	return onfile(text, file);
+	if (/\r[^\r\n]/.test(text)) throw new Error(`${name} has a CR without LF. Save it with LF or CRLF line endings.`);
+	if (text.endsWith("\x1a"))
+		throw new Error(`${name} ends with Ctrl+Z, the end-of-file mark of DOS. Remove that character.`);
+	return text;
 }
 
 /**

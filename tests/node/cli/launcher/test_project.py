@@ -24,7 +24,7 @@ def file(tmp_path, monkeypatch):
     return tmp_path / FILE_NAME
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_shared_paths_come_before_those_of_the_environment(file, encoding):
     file.write_text(PROJECT, encoding, newline="\r\n")
     assert load_selection("").sources == [Source("kv/common"), Source("kv/dev/")]

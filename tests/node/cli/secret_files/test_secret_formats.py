@@ -10,6 +10,7 @@ from pathlib import Path, PureWindowsPath
 import pytest
 from dotenv import dotenv_values, set_key
 
+from strongroom_client.decoding import decode_document
 from strongroom_client.json_text import read_json, write_json
 from strongroom_node.cli.secret_files.file_names import decode_file_path, encode_file_path
 from strongroom_node.cli.secret_files.formats import format_secret, parse_secret
@@ -35,7 +36,7 @@ def test_file_is_read_as_in_the_vectors(case):
 @pytest.mark.parametrize("case", VECTORS["rejected"])
 def test_invalid_file_is_rejected_without_its_values(case):
     with pytest.raises(ValueError, match=case["error"]) as error:
-        parse_secret(case["text"])
+        parse_secret(decode_document(case["text"].encode(), "the file"))
     assert "s3" not in str(error.value)
 
 

@@ -155,7 +155,7 @@ async def test_client_that_attempts_tls_session_resumption_is_served_until_its_c
         ("server.pem", b"", "server.pem: no certificate in PEM: it is empty"),
         ("server.key", "key of another", "server.key: the private key does not match the certificate"),
         ("server.key", "certificate", "server.key: no private key in PEM: it holds CERTIFICATE"),
-        ("server.pem", "utf-16", "server.pem: no certificate in PEM: it is UTF-16, save it as UTF-8"),
+        ("server.pem", "utf-16", "server.pem: no certificate in PEM: it has NUL bytes, like UTF-16"),
         ("server.pem", b"\x30\x82\x01\x0a", "server.pem: no certificate in PEM: it is DER"),
         ("clients.pem", b"hello", "clients.pem: no certificate in PEM: no line begins with"),
     ],

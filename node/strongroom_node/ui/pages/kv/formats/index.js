@@ -56,8 +56,7 @@ function parseByContent(text, name) {
  */
 export function parseSecret(text, name = "") {
 	if (text.includes("\0")) throw new Error("This is not UTF-8 text. Save the file as UTF-8.");
-	// DOS tools end a file with Ctrl+Z.
-	const parsed = parseByContent(text.replace(/^\uFEFF+|\x1a$/g, ""), name);
+	const parsed = parseByContent(text.replace(/^\uFEFF+/, ""), name);
 	const result = isManifest(parsed.data) ? parseManifest(parsed.data) : { ...parsed, warnings: [] };
 	if (!Object.keys(result.data).length) throw new Error("There are no keys in it.");
 	return { data: result.data, warnings: [...parsed.warnings, ...result.warnings] };
