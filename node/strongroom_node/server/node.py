@@ -398,7 +398,7 @@ class ServerNode:
             _log.error("storage failed; shutting down", error=type(error).__name__, detail=str(error)[:200])
 
     def fail_out_of_memory(self) -> None:
-        """Shut down after the event loop or a new thread has run out of memory, so that a restart frees it."""
+        """Shut down after the event loop has run out of memory, so that a restart frees it."""
         if self._record_failure(MemoryError()):
             _log.error("out of memory; shutting down", error=MemoryError.__name__)
 

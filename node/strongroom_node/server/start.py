@@ -20,7 +20,7 @@ from strongroom_node.config.token_helper import TOKEN_FILE, FileTokenHelper, Tok
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process import tuning
-from strongroom_node.process.exit_deadline import install_exit_handler, limit_thread_starts, start_exit_deadline
+from strongroom_node.process.exit_deadline import install_exit_handler, start_exit_deadline
 from strongroom_node.process.journal import add_priority, is_journal
 from strongroom_node.process.notify import (
     READY,
@@ -103,15 +103,11 @@ def _limit_exit_after_error() -> Iterator[None]:
 
 
 def _fail_without_memory(loop: asyncio.AbstractEventLoop, node: ServerNode) -> None:
-    """Stop the node if a new thread dies, or a callback raises a MemoryError, as a cgroup's limit would.
+    """Stop the node if a callback raises a MemoryError, as a cgroup's limit would.
 
     That includes receiving a request. A node that survived it would keep leading, and drop every large request.
     """
     log_exception = loop.get_exception_handler()
-
-    def handle_thread_timeout() -> None:
-        start_exit_deadline()
-        loop.call_soon_threadsafe(node.fail_out_of_memory)
 
     def handle_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         if isinstance(context.get("exception"), MemoryError):
@@ -119,7 +115,6 @@ def _fail_without_memory(loop: asyncio.AbstractEventLoop, node: ServerNode) -> N
         if log_exception is not None:
             log_exception(loop, context)
 
-    limit_thread_starts(handle_thread_timeout)
     loop.set_exception_handler(handle_exception)
 
 

@@ -10,7 +10,7 @@ from support.servers.server import clean_environment
 pytestmark = pytest.mark.integration
 
 SERVER = """
-import asyncio, ctypes, sys, threading
+import asyncio, ctypes, sys
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.process import exit_deadline
 from strongroom_node.server import start
@@ -21,15 +21,6 @@ def hang_with_the_gil():
 
 def raise_memory_error():
     raise MemoryError
-
-def lose_thread():
-    exit_deadline.THREAD_START_CHECK_SECONDS = 0.001
-    thread = threading.Thread()
-    thread._bootstrap = lambda: None  # as if it had died before its first statement
-    try:
-        thread.start()
-    except RuntimeError:
-        exit_deadline.THREAD_START_CHECK_SECONDS = 1.0
 
 async def start_and_fail(node):
     async def hang():
@@ -69,7 +60,7 @@ def test_server_exits_at_the_deadline_if_it_hangs_after_an_error(tmp_path, failu
 
 
 @pytest.mark.parametrize(
-    "failure", ["asyncio.get_running_loop().call_soon(raise_memory_error)", "lose_thread()", "raise_memory_error()"]
+    "failure", ["asyncio.get_running_loop().call_soon(raise_memory_error)", "raise_memory_error()"]
 )
 def test_server_without_memory_logs_the_error_and_exits(tmp_path, failure):
     process = run_server(tmp_path, failure, "completes")
