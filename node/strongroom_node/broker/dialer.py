@@ -4,12 +4,11 @@ import asyncio
 import os
 import socket
 import ssl
-from collections import defaultdict
 from contextlib import ExitStack
-from itertools import count
 from typing import Final
 from urllib.parse import SplitResult, urlsplit
 
+import aiohappyeyeballs
 import h11
 
 from strongroom_client.errors import SettingsInvalid
@@ -22,8 +21,6 @@ from strongroom_node.broker.targets import Authority
 
 NEXT_ADDRESS_DELAY_SECONDS: Final = 0.25
 """As in RFC 8305. Without it, one silent address, as with a broken IPv6 route, would use up the whole timeout."""
-
-_Attempt = asyncio.Task[tuple[asyncio.StreamReader, asyncio.StreamWriter]]
 
 
 async def connect(authority: Authority, context: ssl.SSLContext | None = None) -> Stream:
@@ -44,7 +41,7 @@ async def connect(authority: Authority, context: ssl.SSLContext | None = None) -
 
 async def _open_stream(authority: Authority, proxy: SplitResult | None, context: ssl.SSLContext | None) -> Stream:
     host, port = authority if proxy is None else (proxy.hostname, proxy.port or 80)
-    stream: Stream = await _race_addresses(await _resolve_host(host, port), port)
+    stream: Stream = await _open_tcp_stream(host, port)
     with ExitStack() as cleanup:
         cleanup.callback(stream.close)
         if proxy is not None:
@@ -56,41 +53,19 @@ async def _open_stream(authority: Authority, proxy: SplitResult | None, context:
     return stream
 
 
-async def _resolve_host(host: str | None, port: int) -> list[str]:
-    """Return a host's addresses, with IPv6 and IPv4 in turns."""
-    entries = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    ranks_by_family: defaultdict[int, count[int]] = defaultdict(count)
-    entries.sort(key=lambda entry: next(ranks_by_family[entry[0]]))
-    return [str(entry[4][0]) for entry in entries]
-
-
-async def _race_addresses(addresses: list[str], port: int) -> TCPStream:
-    """Return the first connection that succeeds, or raise the first address's OSError.
+async def _open_tcp_stream(host: str | None, port: int) -> TCPStream:
+    """Connect to the first address of a host that accepts. Raises OSError.
 
     asyncio's `happy_eyeballs_delay` is not used, because it leaks a socket if it is cancelled just after connecting.
     """
-    attempts: list[_Attempt] = []
+    addresses = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     try:
-        while True:
-            if addresses:
-                attempts.append(asyncio.create_task(asyncio.open_connection(addresses.pop(0), port, limit=READ_BYTES)))
-            pending = [attempt for attempt in attempts if not attempt.done()]
-            if not pending:
-                return TCPStream(*attempts[0].result())  # every attempt has failed, so this raises
-            delay = NEXT_ADDRESS_DELAY_SECONDS if addresses else None
-            await asyncio.wait(pending, timeout=delay, return_when=asyncio.FIRST_COMPLETED)
-            if winner := next(filter(_has_connected, attempts), None):
-                attempts.remove(winner)
-                return TCPStream(*winner.result())
-    finally:
-        for attempt in attempts:
-            if _has_connected(attempt):
-                attempt.result()[1].transport.abort()
-            attempt.cancel()
-
-
-def _has_connected(attempt: _Attempt) -> bool:
-    return attempt.done() and not attempt.cancelled() and attempt.exception() is None
+        connected = await aiohappyeyeballs.start_connection(addresses, happy_eyeballs_delay=NEXT_ADDRESS_DELAY_SECONDS)
+    except OSError as error:
+        if error.errno is None:  # the attempts failed in different ways, and the message lists their addresses
+            raise ConnectionError("none of its addresses accepts a connection") from error
+        raise
+    return TCPStream(*await asyncio.open_connection(sock=connected, limit=READ_BYTES))
 
 
 async def request_tunnel(stream: Stream, authority: Authority, authorization: str) -> None:

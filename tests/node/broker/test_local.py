@@ -1,6 +1,7 @@
 """The broker of `run`: its start, the program's environment, other hosts, and a shared broker's URL."""
 
 import asyncio
+import errno
 import json
 import resource
 import socket
@@ -170,20 +171,27 @@ async def test_tunnel_passes_early_bytes_and_a_half_close(bench, local):
 
 
 @pytest.fixture
-def resolve_to(monkeypatch):
-    """Give every name some addresses. Those of IPv6 are silent, and 127.0.0.2 refuses. Returns the attempts."""
-    attempts = []
-    open_connection = asyncio.open_connection
+async def resolve_to(monkeypatch):
+    """Give every name some addresses. 127.0.0.2 refuses, 127.0.0.3 has no route, and ::1 is silent.
 
-    async def connect_unless_silent(host, *arguments, **options):
-        attempts.append(host)
-        return await (asyncio.Event().wait() if ":" in host else open_connection(host, *arguments, **options))
+    Returns the attempts.
+    """
+    attempts = []
+    loop = asyncio.get_running_loop()
+    sock_connect = loop.sock_connect
+
+    async def connect(sock, address):
+        attempts.append(address[0])
+        if error_number := {"127.0.0.2": errno.ECONNREFUSED, "127.0.0.3": errno.ENETUNREACH}.get(address[0]):
+            raise OSError(error_number, f"Connect call failed {address}")
+        await (asyncio.Event().wait() if address[0] == "::1" else sock_connect(sock, address))
 
     def resolve_to(*addresses):
-        families = [socket.AF_INET6 if ":" in address else socket.AF_INET for address in addresses]
-        entries = [(family, 0, 0, "", (address, 0)) for family, address in zip(families, addresses, strict=True)]
-        monkeypatch.setattr(socket, "getaddrinfo", lambda *_: list(entries))
-        monkeypatch.setattr(asyncio, "open_connection", connect_unless_silent)
+        def resolve(_host, port, *_):
+            return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, port)) for address in addresses]
+
+        monkeypatch.setattr(socket, "getaddrinfo", resolve)
+        monkeypatch.setattr(loop, "sock_connect", connect)
         monkeypatch.setattr(dialer, "NEXT_ADDRESS_DELAY_SECONDS", 0.001)
         return attempts
 
@@ -192,24 +200,30 @@ def resolve_to(monkeypatch):
 
 async def test_next_address_is_tried_while_the_first_is_silent(bench, local, resolve_to):
     tunnel = await local.open_tunnel()
-    attempts = resolve_to("::1", "::2", "::3", "127.0.0.2", "127.0.0.1")
+    attempts = resolve_to("::1", "127.0.0.2", "127.0.0.1")
     assert (await tunnel.request("GET /")).status == 200
-    assert attempts[:4] == ["::1", "127.0.0.2", "::2", "127.0.0.1"]
+    assert attempts[:3] == ["::1", "127.0.0.2", "127.0.0.1"]
 
 
-async def test_host_whose_addresses_all_refuse_gets_502(local, resolve_to):
+@pytest.mark.parametrize(
+    ("second", "reason"),
+    [("127.0.0.2", "connection refused"), ("127.0.0.3", "none of its addresses accepts a connection")],
+)
+async def test_host_whose_addresses_all_fail_gets_502(local, resolve_to, second, reason):
     tunnel = await local.open_tunnel()
-    attempts = resolve_to("127.0.0.2", "127.0.0.2")
-    assert (await tunnel.request("GET /")).error == (502, "upstream_unreachable")
+    attempts = resolve_to("127.0.0.2", second)
+    response = await tunnel.request("GET /")
+    assert response.error == (502, "upstream_unreachable")
+    assert response.message.endswith(reason)
     assert len(attempts) == 2
 
 
 async def test_cancelled_connection_attempts_leave_no_socket_open(bench, monkeypatch):
-    async def resolve_twice(*_):
-        return ["127.0.0.1", "127.0.0.1"]
+    async def resolve_twice(_host, port, **_):
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port))] * 2
 
-    monkeypatch.setattr(dialer, "_resolve_host", resolve_twice)
-    monkeypatch.setattr(dialer, "NEXT_ADDRESS_DELAY_SECONDS", 0)
+    monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", resolve_twice)
+    monkeypatch.setattr(dialer, "NEXT_ADDRESS_DELAY_SECONDS", 1e-9)  # 0 would wait for the first attempt
     server = await bench.stack.enter_async_context(LoopbackServer(lambda reader, _: reader.read()))
     for turns in range(20):
         task = asyncio.create_task(dialer.connect(Authority(HOST, server.port)))
