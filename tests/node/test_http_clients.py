@@ -230,17 +230,12 @@ async def test_aws_sdk_of_the_seal_accepts_large_response_headers():
 
 
 @pytest.mark.parametrize("start", [b"", b"Transfer-Encoding: chunked\r\n\r\n0\r\n"], ids=["headers", "trailers"])
-async def test_total_size_of_headers_is_limited_for_each_response(start):
-    client = web.WebClient()
+@pytest.mark.parametrize("lines", [b"X: %b\r\n" % (b"a" * 70_000), b"X: a\r\n" * 200], ids=["size", "count"])
+async def test_size_and_count_of_response_headers_are_limited(start, lines):
     async with ScriptedServer() as server:
-        large = respond(200, bytes(1 << 20), **{f"X_{number}": "a" * 3000 for number in range(300)})
-        server.script(PATH, large, large, b"HTTP/1.1 200 OK\r\n" + start + b"X: %b\r\n" % (b"a" * 9000) * 200 + b"\r\n")
-        for _ in range(2):
-            assert len((await client.send_request("GET", f"{server.address}/v1/{PATH}")).body) == 1 << 20
+        server.script(PATH, b"HTTP/1.1 200 OK\r\n" + start + lines + b"\r\n")
         with pytest.raises(web.WebRequestFailed, match="headers are too large"):
-            await client.send_request("GET", f"{server.address}/v1/{PATH}")
-        await client.close()
-    assert server.accepted == 1
+            await web.send_request("GET", f"{server.address}/v1/{PATH}")
 
 
 async def test_audit_collector_that_returns_a_large_body_has_accepted_the_records():

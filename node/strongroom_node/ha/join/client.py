@@ -162,14 +162,14 @@ async def _send_request(
     await import_in_thread("aiohttp")
     import aiohttp  # noqa: PLC0415  -- loaded above; only a joining node needs it
 
-    from strongroom_node.sdk.web._header_limits import apply_header_limits  # noqa: PLC0415  -- imports aiohttp
+    from strongroom_node.sdk.web.transport import HEADER_BYTES_MAX  # noqa: PLC0415  -- imports aiohttp
 
     timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_SECONDS)
     url = f"{address.rstrip('/')}/v1/{path}"
     tls: Any = (tls_context or target.create_tls_context()) if is_https(address) else False
     try:
         async with (
-            aiohttp.ClientSession(connector=apply_header_limits(aiohttp.TCPConnector()), timeout=timeout) as session,
+            aiohttp.ClientSession(timeout=timeout, max_field_size=HEADER_BYTES_MAX) as session,
             session.request(
                 "GET" if body is None else "POST",
                 url,

@@ -16,7 +16,6 @@ from yarl import URL
 
 from strongroom_client.common.proxies import select_proxy
 from strongroom_cluster.write_tracker import record_external_call
-from strongroom_node.sdk.web._header_limits import HeadersTooLarge, apply_header_limits
 from strongroom_node.sdk.web.response import (
     INTERNAL_ADDRESS_MESSAGE,
     WebDisconnected,
@@ -35,6 +34,9 @@ _DRAIN_TIMEOUT_SECONDS: Final = 0.25
 
 _IDEMPOTENT_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "PUT", "DELETE"})
 _PROXY_VARIABLES: Final = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+
+HEADER_BYTES_MAX: Final = 64 << 10
+"""For one header of a response; gateways set cookies above aiohttp's 8,190 bytes. Its 128 headers then take 8 MiB."""
 
 require_internals(aiohttp.ClientSession, "_retry_connection")
 
@@ -94,8 +96,9 @@ async def _create_connector(url: str, referrer_url: str, proxy: str | None) -> a
 
 def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.ClientSession:
     """Open a session that stores no cookies, decompresses nothing and repeats no request."""
-    connector = apply_header_limits(connector or aiohttp.TCPConnector())
-    session = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar(), auto_decompress=False)
+    session = aiohttp.ClientSession(
+        connector=connector, cookie_jar=aiohttp.DummyCookieJar(), auto_decompress=False, max_field_size=HEADER_BYTES_MAX
+    )
     # aiohttp would repeat every PUT, even one that creates a token, and possibly on another stale connection.
     session._retry_connection = False  # noqa: SLF001  -- it has no public switch
     return session
@@ -190,7 +193,6 @@ _CONNECTION_CLOSED_REASON: Final = "the server closed the connection"
 _REASONS_BY_ERROR_TYPE: Final[tuple[tuple[type[Exception], str], ...]] = (
     (aiohttp.ClientProxyConnectionError, "the proxy in HTTP_PROXY or HTTPS_PROXY cannot be reached"),
     (aiohttp.ClientHttpProxyError, "the proxy in HTTPS_PROXY rejected the connection"),
-    (HeadersTooLarge, "the response's headers are too large"),
     (aiohttp.InvalidURL, "the address is not a URL"),
     (
         aiohttp.ClientConnectorCertificateError,
@@ -213,4 +215,4 @@ def _describe_error(error: Exception) -> str:
         return f"cannot connect: {os.strerror(error_number).lower() if error_number else 'no route'}"
     if isinstance(error, aiohttp.ClientOSError):
         return _CONNECTION_CLOSED_REASON
-    return "the response is not HTTP"
+    return "the response is not HTTP, or its headers are too large"

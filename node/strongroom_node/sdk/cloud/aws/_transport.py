@@ -4,12 +4,16 @@ import ssl
 from typing import Any
 
 from aiobotocore.httpsession import AIOHTTPSession
+from aiohttp import ClientSession
 
-from strongroom_node.sdk.web._header_limits import apply_header_limits
+from strongroom_node.sdk.web.transport import HEADER_BYTES_MAX
+from strongroom_storage.library_internals import require_internals
+
+require_internals(ClientSession, "_max_field_size")
 
 
 class SDKTransport(AIOHTTPSession):  # type: ignore[misc]  # the SDK has no annotations
-    """The SDK's transport, with the CAs and the header limits of the node's other clients."""
+    """The SDK's transport, with the CAs and the header limit of the node's other clients."""
 
     def _get_ssl_context(self) -> ssl.SSLContext:
         context: ssl.SSLContext = super()._get_ssl_context()
@@ -17,5 +21,7 @@ class SDKTransport(AIOHTTPSession):  # type: ignore[misc]  # the SDK has no anno
             context.load_default_certs()
         return context
 
-    async def _create_connector(self, proxy_url: str | None) -> Any:
-        return apply_header_limits(await super()._create_connector(proxy_url))
+    async def _get_session(self, proxy_url: str | None) -> Any:
+        session = await super()._get_session(proxy_url)
+        session._max_field_size = HEADER_BYTES_MAX  # noqa: SLF001 -- the SDK passes no options to its session
+        return session
