@@ -217,7 +217,7 @@ RUN_OTHERWISE = {
     "packaging/test_install.py": [
         "operations/install: pip install",
         "reference/installation: -m venv",
-        "reference/installation: .whl[awskms,backup]",
+        "reference/installation: .whl[backup,gcp]",
     ],
     "packaging/test_plugins.py": ["writing-an-engine: import msgspec"],
 }

@@ -3,7 +3,7 @@
 It uses envelope encryption, although the keys would fit in a KMS `Encrypt` call: KMS and the network see only a random,
 single-use data key. See `strongroom_storage.seal.wrapped`.
 
-The AWS SDK is an optional dependency, imported only when the configuration uses this seal.
+The AWS SDK is imported only when the configuration uses this seal.
 """
 
 from collections.abc import Mapping

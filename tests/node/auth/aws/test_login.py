@@ -144,7 +144,8 @@ async def test_aws_credentials_come_from_the_environment_if_no_keys_are_configur
     await mount.request("update", "config/client", {"access_key": "", "secret_key": ""})
     aws.make_user("gina")
     await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
-    monkeypatch.setattr(calls, "_get_sdk_session", lambda: None)
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     with pytest.raises(UpstreamFailed, match="no AWS credentials found"):
         await write_role(mount, "other", bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
 

@@ -5,7 +5,6 @@ import pytest
 from support.fakes.scripted_http import ScriptedServer
 
 from strongroom_node.backup.object_stores import retries
-from strongroom_node.sdk.cloud.aws import _basic_chain
 
 ENDPOINT_VARIABLES = (
     "AWS_METADATA_ENDPOINT", "AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_ENDPOINT_URL", "AZURE_STORAGE_ENDPOINT",
@@ -49,8 +48,6 @@ async def server(monkeypatch, tmp_path, clock):
         for name in ("HTTP_PROXY", "HTTPS_PROXY"):
             monkeypatch.setenv(name, server.address)
         monkeypatch.setenv("NO_PROXY", "127.0.0.1")
-        for name in ("_INSTANCE_METADATA_URL", "_CONTAINER_METADATA_URL"):
-            monkeypatch.setattr(_basic_chain, name, server.address)
         yield server
 
 

@@ -1,4 +1,4 @@
-"""Schedules, offline commands and takeovers find the same identity and host as AWS' SDK, with or without it."""
+"""Schedules, offline commands and takeovers find the same identity and host as AWS' SDK."""
 
 import json
 import sys
@@ -14,8 +14,10 @@ from strongroom_node.backup.object_stores.cloud import CloudObjectStore
 from strongroom_node.backup.object_stores.retries import Retrier
 from strongroom_node.backup.object_stores.store import read_object
 from strongroom_node.sdk.cloud.aws._session import create_session
-from strongroom_node.sdk.errors import RequestError, SystemRejected
+from strongroom_node.sdk.errors import RequestError
 from strongroom_node.takeover.sources.s3 import resolve_storage
+
+pytestmark = pytest.mark.integration
 
 ROLE = {"SecretAccessKey": "s", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"}
 ASSUMED = (
@@ -33,15 +35,8 @@ RESOLVERS = (
 )
 
 
-@pytest.fixture(params=[pytest.param(True, marks=pytest.mark.integration), False], ids=["sdk", "basic"])
-def has_sdk(request, monkeypatch):
-    if not request.param:
-        monkeypatch.setitem(sys.modules, "aiobotocore.session", None)
-    return request.param
-
-
 @pytest.fixture
-def export(server, has_sdk, tmp_path, monkeypatch):
+def export(server, tmp_path, monkeypatch):
     """Offer every kind of identity, and return a function that sets variables."""
     (tmp_path / "credentials").write_text(PROFILE.format("PROFILE"))
     (tmp_path / "token").write_text("pod-token")
@@ -91,6 +86,7 @@ async def test_every_user_of_a_bucket_finds_the_same_identity(server, export, va
         {"AWS_PROFILE": "mistyped"},
         {"AWS_ACCESS_KEY_ID": "HALF"},
         WEB_IDENTITY | {"AWS_WEB_IDENTITY_TOKEN_FILE": "{directory}/missing"},
+        WEB_IDENTITY | {"AWS_STS_ENDPOINT": "{url}/sts/"},
     ],
 )
 async def test_instance_role_never_replaces_the_intended_identity(server, export, variables):
@@ -114,14 +110,20 @@ async def test_profile_is_found_under_each_spelling_of_its_section(server, expor
     assert await read_with(RESOLVERS[0], server) == "CONFIG"
 
 
-async def test_credential_process_runs_or_names_the_missing_extra(server, export, has_sdk, tmp_path):
+async def test_credential_process_runs(server, export, tmp_path):
     (tmp_path / "keys").write_text(json.dumps(ROLE | {"Version": 1, "AccessKeyId": "PROCESS"}))
     (tmp_path / "config").write_text(f"[default]\ncredential_process = cat {tmp_path}/keys\n")
-    if has_sdk:
-        assert await read_with(RESOLVERS[0], server) == "PROCESS"
-    else:
-        with pytest.raises(SystemRejected, match=r"credential_process needs .*awskms"):
-            await read_with(RESOLVERS[0], server)
+    assert await read_with(RESOLVERS[0], server) == "PROCESS"
+
+
+async def test_without_the_sdk_only_keys_in_the_environment_work(server, export, monkeypatch):
+    monkeypatch.setitem(sys.modules, "aiobotocore.session", None)
+    export({"AWS_PROFILE": "rescue"})
+    for resolve in RESOLVERS:
+        with pytest.raises(RequestError, match='install the optional dependency group "awskms"'):
+            await read_with(resolve, server)
+    export({"AWS_ACCESS_KEY_ID": "SHELL", "AWS_SECRET_ACCESS_KEY": "s"})
+    assert [await read_with(resolve, server) for resolve in RESOLVERS] == ["SHELL"] * 3
 
 
 async def test_open_store_follows_a_profile_whose_keys_are_rotated(server, export, tmp_path):
@@ -135,7 +137,6 @@ async def test_open_store_follows_a_profile_whose_keys_are_rotated(server, expor
     assert await read_object(store, "name", 1) == b"x"
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize(
     "profile",
     [
@@ -157,7 +158,6 @@ async def test_address_resolves_to_the_host_that_botocore_uses(keys, profile, tm
     assert urlsplit(config["endpoint"]).netloc == urlsplit(expected).netloc
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize(("region", "expected"), [("cn-north-1", "cn-north-1"), ("", "eu-west-3"), ("s3", "eu-west-3")])
 async def test_role_is_assumed_in_the_buckets_region_only_if_that_is_one(server, monkeypatch, region, expected):
     monkeypatch.setenv("AWS_REGION", "eu-west-3")

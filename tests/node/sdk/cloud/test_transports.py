@@ -13,7 +13,7 @@ from support.servers.loopback import HOST
 from strongroom_client.auth.aws_login import find_aws_keys
 from strongroom_client.auth.gcp_identity import open_transport
 from strongroom_client.errors import CredentialsUnavailable
-from strongroom_node.sdk.cloud.aws import _basic_chain
+from strongroom_node.sdk.cloud.aws._host_region import fetch_host_region
 from strongroom_node.sdk.cloud.aws._session import create_session, resolve_keys
 from strongroom_node.sdk.cloud.rest import ErrorDetails, RESTClient
 from strongroom_node.sdk.errors import UpstreamFailed
@@ -107,4 +107,4 @@ async def test_error_of_a_metadata_service_without_sessions_names_the_fallback(m
         monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", server.address)
         monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
         with pytest.raises(UpstreamFailed, match=r"status 404.*AWS_IMDSV1_FALLBACK=true"):
-            await _basic_chain.fetch_keys("")
+            await fetch_host_region()

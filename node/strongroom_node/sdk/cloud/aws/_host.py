@@ -1,20 +1,15 @@
 """This machine's AWS identity and settings, for a client that is not the SDK's own."""
 
 import asyncio
-import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
-from typing import Any, Final
+from dataclasses import dataclass
+from typing import Any
 
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud._environment import read_variable
-from strongroom_node.sdk.cloud.aws import _basic_chain
 from strongroom_node.sdk.cloud.aws._session import create_session, resolve_keys
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host
 from strongroom_node.sdk.errors import UpstreamFailed
-
-_BASIC_KEYS_TTL_SECONDS: Final = 240.0
-"""The metadata services publish new keys at least five minutes before the old ones expire."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +24,8 @@ class S3Settings:
 
 def load_s3_settings(*, on_warning: Callable[[str], None]) -> S3Settings:
     """Read the environment, and then the selected profile. Blocks. Raises UpstreamFailed."""
-    session = create_session()
     try:
-        profile = _basic_chain.read_profile() if session is None else _read_sdk_profile(session)
+        profile = _read_profile(create_session())
     except UpstreamFailed as error:
         if not read_variable("AWS_ACCESS_KEY_ID"):
             raise
@@ -52,8 +46,8 @@ def load_s3_settings(*, on_warning: Callable[[str], None]) -> S3Settings:
     return S3Settings(region, endpoint, build_service_host(service, region), read("ca_bundle"))
 
 
-def _read_sdk_profile(session: Any) -> dict[str, str]:
-    from botocore.exceptions import BotoCoreError, ProfileNotFound  # noqa: PLC0415 - optional dependency
+def _read_profile(session: Any) -> dict[str, str]:
+    from botocore.exceptions import BotoCoreError, ProfileNotFound  # noqa: PLC0415 - slow to import
 
     try:
         profile = session.get_scoped_config()
@@ -66,14 +60,12 @@ def _read_sdk_profile(session: Any) -> dict[str, str]:
 
 
 class HostKeys:
-    """Caches and refreshes this machine's keys for a service in `region`, through the SDK if it is installed."""
+    """Caches and refreshes this machine's keys for a service in `region`."""
 
     def __init__(self, region: str) -> None:
         self._region = region
         self._lock = asyncio.Lock()
         self._session: Any = None
-        self._keys: AWSKeys | None = None
-        self._refresh_at = 0.0
 
     async def get(self) -> AWSKeys:
         """Return valid keys. Raises UpstreamFailed."""
@@ -82,23 +74,19 @@ class HostKeys:
         if keys is None or not (keys.access_key and keys.secret_key):
             self.invalidate()
             raise UpstreamFailed("no variable, profile or role provides AWS credentials")
-        if not keys.session_token and keys.access_key == read_variable("AWS_ACCESS_KEY_ID"):
-            return replace(keys, session_token=read_variable("AWS_TOKEN"))  # obstore's name
         return keys
 
     def invalidate(self) -> None:
         """Search all sources again at the next call, because a profile's keys may have been replaced."""
         self._session = None
-        self._keys = None
 
     async def _resolve(self) -> AWSKeys | None:
-        if self._keys is not None and time.monotonic() < self._refresh_at:
-            return self._keys
-        # Keys in the environment precede all other sources, and need no import. The SDK lacks obstore's variable.
-        if self._session is None and not read_variable("AWS_ACCESS_KEY_ID", "AWS_STS_ENDPOINT"):
+        if access_key := read_variable("AWS_ACCESS_KEY_ID"):  # it precedes all other sources, and needs no import
+            token = read_variable("AWS_SECURITY_TOKEN", "AWS_SESSION_TOKEN", "AWS_TOKEN")  # the last is obstore's name
+            return AWSKeys(access_key, read_variable("AWS_SECRET_ACCESS_KEY"), token)
+        if read_variable("AWS_STS_ENDPOINT") and read_variable("AWS_WEB_IDENTITY_TOKEN_FILE"):
+            # The SDK ignores obstore's name, and would send a web identity token that is meant for another STS to AWS.
+            raise UpstreamFailed("AWS_STS_ENDPOINT is not supported: rename it to AWS_ENDPOINT_URL_STS")
+        if self._session is None:
             self._session = await asyncio.to_thread(create_session, region=self._region)
-        if self._session is not None:
-            return await resolve_keys(self._session)
-        self._keys = await _basic_chain.fetch_keys(self._region)
-        self._refresh_at = time.monotonic() + _BASIC_KEYS_TTL_SECONDS
-        return self._keys
+        return await resolve_keys(self._session)

@@ -21,14 +21,14 @@ def select_sts_region(service_region: str) -> str:
 
 
 def create_session(*, region: str = "", profile: str = "", credentials_file: str = "") -> Any:
-    """Create a session, which caches and refreshes credentials, or return None without the SDK. Blocks."""
+    """Create a session, which caches and refreshes credentials. Blocks. Raises UpstreamFailed without the SDK."""
     try:
-        from aiobotocore.config import AioConfig  # noqa: PLC0415 - optional dependency
+        from aiobotocore.config import AioConfig  # noqa: PLC0415 - slow to import
         from aiobotocore.session import AioSession  # noqa: PLC0415
 
         from strongroom_node.sdk.cloud.aws._transport import SDKTransport  # noqa: PLC0415
-    except ImportError:
-        return None
+    except ModuleNotFoundError:  # only Linux has it by default
+        raise UpstreamFailed('the AWS SDK is missing: install the optional dependency group "awskms"') from None
     logging.getLogger("aiobotocore.credentials").setLevel(logging.ERROR)  # its warnings quote providers' responses
     # The SDK takes an empty variable, as templates leave it, for the name of a profile.
     profile_variables = [name for name in ("AWS_DEFAULT_PROFILE", "AWS_PROFILE") if os.environ.get(name)]
@@ -52,7 +52,7 @@ def find_metadata_endpoint() -> str:
 
 async def resolve_keys(session: Any) -> AWSKeys | None:
     """Return the current keys of a session, if any. Raises UpstreamFailed if their provider fails."""
-    from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - optional dependency
+    from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - slow to import
 
     try:
         credentials = await session.get_credentials()

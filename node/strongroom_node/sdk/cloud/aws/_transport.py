@@ -1,4 +1,4 @@
-"""The HTTP transport of AWS' SDK. Importing this module needs that optional dependency."""
+"""The HTTP transport of AWS' SDK. Importing this module loads the SDK."""
 
 import ssl
 from typing import Any

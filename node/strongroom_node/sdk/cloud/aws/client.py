@@ -205,18 +205,17 @@ async def load_node_credentials(system: SystemView) -> AWSKeys:
     """
     system.require_host_identity("set access_key and secret_key")
     session = await system.run_blocking(_get_sdk_session)  # importing the SDK is slow
-    keys = None if session is None else await resolve_keys(session)
+    keys = await resolve_keys(session)
     if keys is None:
         raise UpstreamFailed(
-            "no AWS credentials found: set access_key and secret_key, or install the optional dependency group"
-            ' "awskms" to use the default credential chain'
+            "no AWS credentials found: set access_key and secret_key, or give the node an AWS identity"
         )
     return keys
 
 
 @cache
 def _get_sdk_session() -> Any:
-    """Return the SDK session, which caches and refreshes credentials, or None if the SDK is not installed."""
+    """Return the SDK session, which caches and refreshes credentials."""
     return create_session()
 
 
