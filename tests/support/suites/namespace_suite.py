@@ -5,6 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 from support.harness.clusters.cluster import Cluster
 from support.harness.namespaces import EVERYTHING
 
+from strongroom_node.tokens.ids import SALT_BYTES
+
 SNAPSHOT = "sys/storage/raft/snapshot"
 IN_A = {"X-Vault-Namespace": "a"}
 SECRET = "kv/data/x"
@@ -62,10 +64,13 @@ def _check_restore(cluster: Cluster, token: str) -> None:
         ]
         assert statuses == [503, 404, 200]
     cluster.root(leader, "PUT", SNAPSHOT, archive.raw, seconds=60)
+    assert leader.request("GET", f"a/c/{SECRET}", token=token).status == 503  # a lock survives a restore
+    cluster.root(leader, "PUT", "sys/namespaces/api-lock/unlock/a", {})
+    restored_bytes = usage.data["bytes"] + len("token/batch-salt") + SALT_BYTES  # which revokes the batch tokens of b
     for node in cluster:
         cluster.wait(
             lambda node=node: node.request("GET", f"a/c/{SECRET}", token=token).status == 200, "it is restored"
         )
         assert cluster.root(node, "GET", f"b/{SECRET}").data["data"] == {"owner": "b/"}
         assert node.request("GET", "later/sys/mounts", token=cluster.token).status == 404
-        assert cluster.root(node, "GET", "sys/usage/namespace").data == usage.data
+        assert cluster.root(node, "GET", "sys/usage/namespace").data == usage.data | {"bytes": restored_bytes}
