@@ -34,7 +34,17 @@ IGNORABLE = "ignorable"
 
 RENAMED_TYPES: dict[str, str | None] = {
     "strongroom_node.ha.clock.monitor._ClockReport": "strongroom_node.ha.peers.report.PeerReport",
-    "strongroom_node.engines.pki.x509.name_syntax.ParsedName": "strongroom_node.sdk.names._hosts.ParsedName",
+    "strongroom_node.engines.pki.x509.name_syntax.ParsedName": "strongroom_node.sdk.names.hosts.ParsedName",
+    "strongroom_node.sdk.acme._errors.ProblemDocument": "strongroom_node.sdk.acme.errors.ProblemDocument",
+    "strongroom_node.sdk.acme._limits.Delay": "strongroom_node.sdk.acme.limits.Delay",
+    "strongroom_node.sdk.acme._resources.ACMEAccount": "strongroom_node.sdk.acme.resources.ACMEAccount",
+    "strongroom_node.sdk.acme._resources.ACMEAuthorization": "strongroom_node.sdk.acme.resources.ACMEAuthorization",
+    "strongroom_node.sdk.acme._resources.ACMEChallenge": "strongroom_node.sdk.acme.resources.ACMEChallenge",
+    "strongroom_node.sdk.acme._resources.ACMEIdentifier": "strongroom_node.sdk.acme.resources.ACMEIdentifier",
+    "strongroom_node.sdk.acme._resources.ACMEOrder": "strongroom_node.sdk.acme.resources.ACMEOrder",
+    "strongroom_node.sdk.acme._resources.Directory": "strongroom_node.sdk.acme.resources.Directory",
+    "strongroom_node.sdk.internal._scim.SCIMWrite": "strongroom_node.sdk.internal.scim.SCIMWrite",
+    "strongroom_node.sdk.names._hosts.ParsedName": "strongroom_node.sdk.names.hosts.ParsedName",
 }
 """The current name of each released type that has moved, or None if it was removed."""
 

@@ -19,7 +19,7 @@ from support.servers.server import BINARY, clean_environment, running_dev
 pytestmark = pytest.mark.interop
 
 PASSWORD = "MARKED secret"
-KEYSTORE_MODULE = "strongroom_node.sdk.crypto._keystores"
+KEYSTORE_MODULE = "strongroom_node.sdk.crypto.keystores"
 
 each_format = pytest.mark.parametrize("output_format", PASSWORD_FIELDS)
 

@@ -96,7 +96,7 @@ BUCKET_CLIENTS = {
 OTHER_REDIRECT_READERS = {
     "strongroom_client/response.py": "only quotes the location in an error",
     "strongroom_node/engines/pki/acme/challenges.py": "sends no credential, and test_acme.py checks each hop's address",
-    "strongroom_node/sdk/acme/_client.py": "reads the URL of a new account or order, and sends through sdk/web",
+    "strongroom_node/sdk/acme/client.py": "reads the URL of a new account or order, and sends through sdk/web",
 }
 HTTPS_PREFIX_CHECKS = {
     "strongroom_node/auth/azure/tenant.py",

@@ -33,7 +33,7 @@ def test_error_names_only_the_missing_internals():
         ("strongroom_node.http.server.protocol", "aiohttp.web:RequestHandler", "handle_error"),
         ("strongroom_node.plugin_host.rpc", "grpclib.protocol:Stream", "recv_data"),
         ("strongroom_node.plugin_host.rpc", "grpclib.server:Server", "__init__"),
-        ("strongroom_node.sdk.cloud.aws._transport", "aiohttp:ClientSession", "__init__"),
+        ("strongroom_node.sdk.cloud.aws.transport", "aiohttp:ClientSession", "__init__"),
         ("strongroom_node.sdk.web.transport", "aiohttp:ClientSession", "__init__"),
     ],
 )

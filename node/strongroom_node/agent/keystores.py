@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from strongroom_node.agent.template import PEMBundle, PKICertificate
 from strongroom_node.agent.template.local import LocalError
-from strongroom_node.sdk.crypto._keystores import (
+from strongroom_node.sdk.crypto.keystores import (
     KDF_ROUNDS,
     KeystoreInvalid,
     KeystoreOptions,

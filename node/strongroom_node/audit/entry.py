@@ -12,7 +12,7 @@ import msgspec
 from strongroom_client.common.inline_auth import PARAMETER_PREFIX
 from strongroom_node.audit import anonymous
 from strongroom_node.audit.hashing import WHOLE_OBJECT_KEY, Hasher
-from strongroom_node.sdk.internal._scim import SCIMWrite
+from strongroom_node.sdk.internal.scim import SCIMWrite
 from strongroom_node.sdk.mount import RUNNING_VERSION, Mount
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros

@@ -16,7 +16,7 @@ from strongroom_node.config.storage import StorageConfig
 from strongroom_node.config.telemetry import TelemetryConfig
 from strongroom_node.hcl import HCLError, Literal, Value
 from strongroom_node.plugin_host.binary import PluginBinary
-from strongroom_node.sdk.internal._trash import UNDO_WINDOW_SECONDS_DEFAULT
+from strongroom_node.sdk.internal.trash import UNDO_WINDOW_SECONDS_DEFAULT
 from strongroom_node.telemetry.log import parse_level
 
 LEASE_TTL_SECONDS_DEFAULT: Final = 2_764_800.0

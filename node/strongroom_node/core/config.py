@@ -7,7 +7,7 @@ from typing import Any, Final
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
-from strongroom_node.sdk.internal._trash import UNDO_WINDOW_SECONDS_DEFAULT
+from strongroom_node.sdk.internal.trash import UNDO_WINDOW_SECONDS_DEFAULT
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
 SYSTEM_TTL_SECONDS: Final = 768 * 3600.0

@@ -16,7 +16,7 @@ from strongroom_node.policy.capability import DENY
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
-from strongroom_node.sdk.internal._group_source import GroupSourceByRole
+from strongroom_node.sdk.internal.group_source import GroupSourceByRole
 from strongroom_node.sdk.login import Login
 
 

@@ -19,7 +19,7 @@ from strongroom_node.identity.mfa.self_enrollment import store_new_secrets
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
 from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator, matches_login
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk.diagnosis._notes import note_failure
+from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.mount import Mount

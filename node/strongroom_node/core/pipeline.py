@@ -33,8 +33,8 @@ from strongroom_node.sdk.errors import (
     UnsupportedPath,
 )
 from strongroom_node.sdk.fields import coerce_fields
-from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.internal.help import build_path_help
+from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request

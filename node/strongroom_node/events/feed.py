@@ -19,7 +19,7 @@ from strongroom_node.events.retention import EventRetention
 from strongroom_node.events.selector import EventSelector
 from strongroom_node.events.time_slices import TimeSliceQueue, TimeSliceRequest
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.internal._websocket_stream import Frame
+from strongroom_node.sdk.internal.websocket_stream import Frame
 from strongroom_node.watch.protocol import NO_QUORUM, SEALED, NodeState
 from strongroom_storage.aligned_timers import get_aligned_delay
 

@@ -16,7 +16,7 @@ from strongroom_node.events.log import EventsLost
 from strongroom_node.events.selector import EventSelector
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, RequestError
-from strongroom_node.sdk.internal._websocket_stream import BINARY, PING, TEXT, Batch, Close, Frame
+from strongroom_node.sdk.internal.websocket_stream import BINARY, PING, TEXT, Batch, Close, Frame
 from strongroom_node.watch.protocol import NAMESPACE_LOCKED, STATE_UNREADABLE
 from strongroom_storage.errors import StorageError
 

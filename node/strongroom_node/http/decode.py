@@ -14,7 +14,7 @@ from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead, RequestOptions
 from strongroom_node.namespaces.names import normalize_namespace_path
-from strongroom_node.sdk.internal import _scim
+from strongroom_node.sdk.internal import scim
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import VERBS
 from strongroom_node.sdk.request import LISTS, Operation, Request, is_object
@@ -198,7 +198,7 @@ def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
 def _require_patch_type(content_type: str, path: str) -> None:
     """Require a merge patch, except for SCIM, which has its own patch format. A namespace may precede its path."""
     media_type = content_type.split(";", 1)[0].strip().lower()
-    if media_type != _MERGE_PATCH and f"/{_scim.BASE_PATH}" not in f"/{path}":
+    if media_type != _MERGE_PATCH and f"/{scim.BASE_PATH}" not in f"/{path}":
         raise HTTPLayerError(415, f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {content_type[:100]}")
 
 

@@ -7,8 +7,8 @@ from strongroom_client.common.inline_auth import FAILED_HEADER
 from strongroom_node.http.errors import INTERNAL_ERROR, get_error_headers, get_outcome_headers, map_error_to_status
 from strongroom_node.http.response import build_error_response, build_json_response
 from strongroom_node.sdk.errors import RedirectToActive, RequestError
-from strongroom_node.sdk.internal import _scim
-from strongroom_node.sdk.internal._error_headers import get_plugin_headers
+from strongroom_node.sdk.internal import scim
+from strongroom_node.sdk.internal.error_headers import get_plugin_headers
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse
 
@@ -36,11 +36,11 @@ def build_exception_response(
 def build_request_error_response(error: Exception, request: Request, target: str = "") -> EncodedResponse:
     """Build the response to a request that the core has failed to handle, in the format of its protocol."""
     response = build_exception_response(error, request.id, target, has_effect=request.has_effect)
-    if response.status < 400 or not _scim.is_scim_request(request):
+    if response.status < 400 or not scim.is_scim_request(request):
         return response
     status, messages = map_error_to_status(error) or (500, (INTERNAL_ERROR,))
-    body = msgspec.json.encode(_scim.describe_error(error, status, messages))
-    return EncodedResponse(status, body, _scim.MEDIA_TYPE, response.headers)
+    body = msgspec.json.encode(scim.describe_error(error, status, messages))
+    return EncodedResponse(status, body, scim.MEDIA_TYPE, response.headers)
 
 
 def _build_response(error: Exception, request_id: str, target: str, *, has_effect: bool) -> EncodedResponse:

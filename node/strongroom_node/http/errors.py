@@ -8,8 +8,8 @@ import msgspec
 from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_node.audit.broker import RequestAuditTimedOut
 from strongroom_node.sdk import errors as sdk
-from strongroom_node.sdk.internal._overload import Overloaded
-from strongroom_node.sdk.internal._websocket_stream import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
+from strongroom_node.sdk.internal.overload import Overloaded
+from strongroom_node.sdk.internal.websocket_stream import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
 from strongroom_storage import errors as storage
 from strongroom_storage.crypto.entropy import random_bytes
 

@@ -10,8 +10,8 @@ from multidict import CIMultiDict, istr
 from strongroom_node.http.errors import encode_error_body
 from strongroom_node.http.static_headers import StaticHeaders, is_header_allowed
 from strongroom_node.sdk.errors import Internal
-from strongroom_node.sdk.internal._sandbox import CSP_HEADER, SANDBOX, SANDBOX_WITH_FORMS
 from strongroom_node.sdk.internal.envelope import build_envelope, build_envelope_dict
+from strongroom_node.sdk.internal.sandbox import CSP_HEADER, SANDBOX, SANDBOX_WITH_FORMS
 from strongroom_node.sdk.response import JSON, EncodedResponse, Response
 
 _CONTENT_TYPE: Final = istr("Content-Type")

@@ -10,7 +10,7 @@ from typing import Final
 
 from strongroom_node.identity import keys
 from strongroom_node.identity.records import Alias
-from strongroom_node.sdk.internal._keyed_hash import KEYED_HASH_FORMAT, KeyedHash
+from strongroom_node.sdk.internal.keyed_hash import KEYED_HASH_FORMAT, KeyedHash
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 

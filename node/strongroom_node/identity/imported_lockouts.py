@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.identity.lockout import LockoutTables, UserKey, build_user_key
-from strongroom_node.sdk.internal._keyed_hash import KeyedHash
+from strongroom_node.sdk.internal.keyed_hash import KeyedHash
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView

@@ -17,7 +17,7 @@ from typing import Any, Final, Generic, TypeVar
 import structlog
 
 from strongroom_node.identity.evicted_users import EvictedUsers
-from strongroom_node.sdk.diagnosis._notes import note_failure
+from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX, fold_case, strip_accents

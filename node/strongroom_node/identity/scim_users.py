@@ -11,7 +11,7 @@ from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.identity.scim import SCIMClient
 from strongroom_node.sdk.errors import PermissionDenied
-from strongroom_node.sdk.internal._previous_alias import PREVIOUS_ALIAS_KEY
+from strongroom_node.sdk.internal.previous_alias import PREVIOUS_ALIAS_KEY
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 

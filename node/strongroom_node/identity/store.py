@@ -26,7 +26,7 @@ from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied, TooManyRequests
-from strongroom_node.sdk.internal._previous_alias import JWT_MOUNT_TYPES, PREVIOUS_ALIAS_KEY
+from strongroom_node.sdk.internal.previous_alias import JWT_MOUNT_TYPES, PREVIOUS_ALIAS_KEY
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import lower_case
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros

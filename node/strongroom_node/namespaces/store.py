@@ -11,7 +11,7 @@ import msgspec
 
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, is_valid_name, parse_namespace_suffix
 from strongroom_node.sdk.errors import NamespaceLocked, NotFound
-from strongroom_node.sdk.internal._keyed_hash import KEYED_HASH_FORMAT
+from strongroom_node.sdk.internal.keyed_hash import KEYED_HASH_FORMAT
 from strongroom_node.sdk.namespace import ROOT_ID, ROOT_NAMESPACE, Namespace
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import NAMESPACE_PREFIX

@@ -21,8 +21,8 @@ from strongroom_node.sdk.fields import (
     StringList,
     Text,
 )
-from strongroom_node.sdk.internal._converted_fields import ConvertedField
-from strongroom_node.sdk.internal._field_aliases import find_inherited_patterns
+from strongroom_node.sdk.internal.converted_fields import ConvertedField
+from strongroom_node.sdk.internal.field_aliases import find_inherited_patterns
 
 Fields = Mapping[str, Field]
 

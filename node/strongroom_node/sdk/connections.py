@@ -21,7 +21,7 @@ Inside `track_call`, translate each failure into one of five classes, with a mes
 | Outage | SystemUnreachable, OSError | 503 | by a probe, with backoff | away | all requests, without a call |
 | Wrong configuration | SystemRejected | 500 | no | refused | nothing |
 
-An HTTP client takes the statuses for throttling and outages from `sdk/web/_status.py`.
+An HTTP client takes the statuses for throttling and outages from `sdk/web/status.py`.
 
 The states "refused" and "away" fire an alert. Throttling and outages do not use up the attempts of a revocation or a
 task, and their message needs only the reason: `track_call` adds the system's name. OSError includes ConnectionError and

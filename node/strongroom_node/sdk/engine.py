@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.parsing._token_limits import require_enforceable_uses
+from strongroom_node.sdk.parsing.token_limits import require_enforceable_uses
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import RecordCheck, Records
 from strongroom_node.sdk.request import Request

@@ -7,7 +7,7 @@ from enum import Enum
 from typing import Any, TypedDict
 
 from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import NamespaceFrom, OnSecondary

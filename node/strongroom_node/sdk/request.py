@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 import msgspec
 
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
-from strongroom_node.sdk.parsing._credential_headers import is_bearer_authorization, is_credential_header
+from strongroom_node.sdk.parsing.credential_headers import is_bearer_authorization, is_credential_header
 
 if TYPE_CHECKING:
     from strongroom_node.sdk.mount import Mount

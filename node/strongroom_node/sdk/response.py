@@ -93,7 +93,7 @@ class Stream:
 JSON: Final = "application/json"
 
 WEBSOCKET: Final = "websocket"
-"""The `content_type` of a stream of WebSocket frames; see `sdk/internal/_websocket_stream.py`."""
+"""The `content_type` of a stream of WebSocket frames; see `sdk/internal/websocket_stream.py`."""
 
 
 class EncodedResponse(msgspec.Struct, frozen=True):

@@ -8,11 +8,11 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.diagnosis._notes import note_failure
+from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, StringList, Text
-from strongroom_node.sdk.parsing._token_limits import require_enforceable_uses
 from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_cidrs
+from strongroom_node.sdk.parsing.token_limits import require_enforceable_uses
 from strongroom_node.sdk.request import Request
 
 _TYPES: Final = {"": "default", "default": "default", "service": "service", "batch": "batch"}

@@ -22,8 +22,8 @@ from cryptography.x509.oid import NameOID
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.runtime.core import Core
-from strongroom_node.sdk.crypto._x509 import COMMON_NAME_CHARACTERS_MAX
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
+from strongroom_node.sdk.crypto.x509 import COMMON_NAME_CHARACTERS_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry

@@ -7,7 +7,7 @@ from strongroom_node.core.mounts.connections import ConfiguredExternalSystem
 from strongroom_node.lease_index.index import build_external_system_key
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.fields import AnyValue
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

@@ -9,7 +9,7 @@ from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
-from strongroom_node.sdk.internal._caching_engine import CachingEngine
+from strongroom_node.sdk.internal.caching_engine import CachingEngine
 from strongroom_node.sync.client import ClientCache
 from strongroom_node.system.openapi.cache import DocumentCache
 from strongroom_node.system.scans import ScanScheduler

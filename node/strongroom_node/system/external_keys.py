@@ -21,7 +21,7 @@ from strongroom_node.external_keys.records import (
 from strongroom_node.external_keys.registry import load_provider
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, MountPath, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request

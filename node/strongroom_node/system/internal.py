@@ -7,7 +7,7 @@ from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response

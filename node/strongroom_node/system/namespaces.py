@@ -12,7 +12,7 @@ from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.visibility import list_accessible_paths
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Int, Map, MountPath, StringList, Text, Unsupported
-from strongroom_node.sdk.internal._trash import describe_deletion
+from strongroom_node.sdk.internal.trash import describe_deletion
 from strongroom_node.sdk.path import Exposure, Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing

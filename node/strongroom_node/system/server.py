@@ -10,7 +10,7 @@ import msgspec
 from strongroom_node.core.ceremonies.seal_status import build_backend_status
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, build_plain_response

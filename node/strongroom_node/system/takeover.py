@@ -14,7 +14,7 @@ from strongroom_node.policy.query import Query
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import MountPath
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
-from strongroom_node.sdk.internal._login_records import TOKEN_ROLE_FIELD, LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import TOKEN_ROLE_FIELD, LoginRecords, RecordKind
 from strongroom_node.sdk.parsing.cidr import parse_cidrs
 from strongroom_node.sdk.request import Request
 from strongroom_node.tokens.policies import deduplicate_names, sanitize_policies

@@ -17,7 +17,7 @@ from typing import Final, cast
 import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._login_records import TOKEN_ROLE_FIELD
+from strongroom_node.sdk.internal.login_records import TOKEN_ROLE_FIELD
 from strongroom_node.sdk.names.validation import fold_case
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.record import ANCESTORS_MAX, SHADOW, decode_entry

@@ -10,7 +10,7 @@ import pytest
 from support.harness.routes import list_declarations
 
 from strongroom_node.core.hold import is_rejected_on_hold
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.treatment import OnSecondary
 

@@ -12,7 +12,7 @@ from support.harness.polling import wait_until
 from wsproto.frame_protocol import FrameProtocol, Opcode
 
 from strongroom_node.http.server import websocket
-from strongroom_node.sdk.internal._websocket_stream import Close, Frame, build_websocket_stream
+from strongroom_node.sdk.internal.websocket_stream import Close, Frame, build_websocket_stream
 from strongroom_node.sdk.response import Response
 
 HANDSHAKE = (

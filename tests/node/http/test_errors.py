@@ -7,7 +7,7 @@ from support.harness.node import running_node
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.errors import BodyBudgetExhausted
 from strongroom_node.sdk import errors as sdk
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage import errors as storage
 

@@ -125,7 +125,7 @@ def test_search_finds_a_field_that_is_split(body):
 
 @pytest.mark.integration
 def test_every_text_field_that_is_split_or_described_as_a_list_declares_its_items(declarations):
-    """Declare a field that this finds with a type of `sdk/internal/_list_fields.py`, or add it to `SINGLE_VALUES`."""
+    """Declare a field that this finds with a type of `sdk/internal/list_fields.py`, or add it to `SINGLE_VALUES`."""
     split_fields = set()
     for package in {key.partition(":")[0] for key in declarations}:
         roots = (package, *SHARED_PACKAGES.get(package, ()))

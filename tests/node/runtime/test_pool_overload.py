@@ -24,7 +24,7 @@ from strongroom_cluster.write_tracker import CURRENT_WRITES
 from strongroom_node.core.scheduling import thread_pool
 from strongroom_node.core.scheduling.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.web import WebRequestFailed, send_request
 from strongroom_node.workers.pipeline import WorkerMetrics
 

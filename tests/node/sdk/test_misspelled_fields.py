@@ -6,8 +6,8 @@ from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import GenerateRootBody, InitBody, RekeyBody, parse_body
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.internal import _misspelled_fields
-from strongroom_node.sdk.internal._misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX, iter_misspelled_restrictions
+from strongroom_node.sdk.internal import misspelled_fields
+from strongroom_node.sdk.internal.misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX, iter_misspelled_restrictions
 from strongroom_node.sdk.request import Operation
 
 PEM = "-----BEGIN CERTIFICATE-----"
@@ -149,6 +149,6 @@ async def test_every_path_rejects_a_misspelling_of_its_token_and_ttl_fields(node
 
 def test_number_of_compared_names_is_bounded(monkeypatch):
     compared = []
-    monkeypatch.setattr(_misspelled_fields, "find_intended_name", lambda name, _known: compared.append(name))
+    monkeypatch.setattr(misspelled_fields, "find_intended_name", lambda name, _known: compared.append(name))
     assert not list(iter_misspelled_restrictions(dict.fromkeys(map(str, range(10_000)), 1), ["ttl"]))
     assert len(compared) == UNKNOWN_FIELDS_CHECKED_MAX

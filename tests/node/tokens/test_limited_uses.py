@@ -40,7 +40,7 @@ from strongroom_node.sdk.errors import (
     PolicyDenied,
     TooManyRequests,
 )
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.errors import LogBusy, NotActive
 

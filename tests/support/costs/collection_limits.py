@@ -194,7 +194,7 @@ ROWS = (
 OTHER_SITES = {
     "its callers pass a page size, or have a row": (
         "events/retention:_PREFIX expiration/revocation_queues:prefix lease_index/index:due "
-        "lease_index/index:token/ namespaces/ledger:for_view sync/store:queue/ sdk/concurrency/_record_scan:_prefix "
+        "lease_index/index:token/ namespaces/ledger:for_view sync/store:queue/ sdk/concurrency/record_scan:_prefix "
         "identity/alias_index:prefix"
     ),
     "the server adds records by time or by external system": (

@@ -15,7 +15,7 @@ from strongroom_node.sdk.engine import EngineType, MountContext
 from strongroom_node.sdk.errors import NotFound, UnsupportedOperation, UnsupportedPath
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.intents import Write
-from strongroom_node.sdk.internal._login_records import RecordKind
+from strongroom_node.sdk.internal.login_records import RecordKind
 from strongroom_node.sdk.internal.named_paths import index_named_paths
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.mount import Mount, MountConfig

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.auth.approle import role_id_index
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.transaction import Transaction
 

@@ -3,7 +3,7 @@
 from hashlib import blake2b
 from typing import Final
 
-from strongroom_node.sdk.internal._keyed_hash import KeyedHash
+from strongroom_node.sdk.internal.keyed_hash import KeyedHash
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 

@@ -12,7 +12,7 @@ from strongroom_node.auth.approle.secret_id_store import (
     delete_secret_id,
     parse_expiry_key,
 )
-from strongroom_node.sdk.internal._keyed_hash import KEYED_HASH_FORMAT
+from strongroom_node.sdk.internal.keyed_hash import KEYED_HASH_FORMAT
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

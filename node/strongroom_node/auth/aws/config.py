@@ -13,13 +13,13 @@ from strongroom_node.auth.aws.engine import (
     IdentityConfig,
     STSRoleConfig,
 )
-from strongroom_node.sdk.cloud.aws._recipients import SigningTargets, protect_aws_credentials
 from strongroom_node.sdk.cloud.aws.client import (
     ENTERPRISE_DEFAULTS,
     ENTERPRISE_FIELDS,
     ENTERPRISE_RESPONSE,
     check_endpoint,
 )
+from strongroom_node.sdk.cloud.aws.recipients import SigningTargets, protect_aws_credentials
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields

@@ -10,7 +10,7 @@ from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.client import AWS, resolve_endpoint
 from strongroom_node.sdk.cloud.aws.rotation import RootKeyEngine
 from strongroom_node.sdk.errors import UnsupportedPath
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 

@@ -11,7 +11,7 @@ from strongroom_node.auth.aws.engine import EC2, EC2_INSTANCE_TYPE, IAM, ROLES, 
 from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Name, StringList, Text
-from strongroom_node.sdk.internal._field_aliases import declare_token_aliases
+from strongroom_node.sdk.internal.field_aliases import declare_token_aliases
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -10,7 +10,7 @@ from strongroom_node.sdk.cloud.azure.client import AzureClient
 from strongroom_node.sdk.cloud.azure.mount import ENVIRONMENT_VARIABLES, AzureConfig, AzureEngine
 from strongroom_node.sdk.cloud.azure.rotation import AzureRootRotation
 from strongroom_node.sdk.engine import MountContext
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 

@@ -6,7 +6,7 @@ from strongroom_node.auth.azure.bindings import UNBOUND_IDENTITY_MESSAGE
 from strongroom_node.auth.azure.engine import ROLES, AzureAuthEngine, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList
-from strongroom_node.sdk.internal._field_aliases import declare_token_aliases
+from strongroom_node.sdk.internal.field_aliases import declare_token_aliases
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -10,8 +10,8 @@ from strongroom_node.auth.cert.trust import TrustAnchors
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
 from strongroom_node.sdk.engine import MountContext
-from strongroom_node.sdk.internal._caching_engine import CachingEngine
-from strongroom_node.sdk.web._engine import WebEngine
+from strongroom_node.sdk.internal.caching_engine import CachingEngine
+from strongroom_node.sdk.web.engine import WebEngine
 
 
 @dataclass(frozen=True, slots=True, eq=False)

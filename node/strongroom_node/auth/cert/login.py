@@ -14,8 +14,8 @@ from strongroom_node.auth.cert.constraints import CertificateNames, decode_exten
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
 from strongroom_node.auth.cert.records import CRLS, REVOCATION_MARKER_KEY, ROLES, StoredCRL
 from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain, complete_pinned_chain
-from strongroom_node.sdk.concurrency._record_scan import RecordScan
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.concurrency.record_scan import RecordScan
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text

@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 from cryptography import x509
 
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.transaction import Transaction

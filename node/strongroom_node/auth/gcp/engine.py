@@ -10,7 +10,7 @@ from strongroom_node.sdk.cloud.gcp.mount import GCPMount
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, UpstreamFailed
-from strongroom_node.sdk.internal._group_source import GroupSourceByRole
+from strongroom_node.sdk.internal.group_source import GroupSourceByRole
 from strongroom_node.sdk.jwt.jws import KEYS_MAX, load_pem_key
 from strongroom_node.sdk.jwt.key_sets import KeySet
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache

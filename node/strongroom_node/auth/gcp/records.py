@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.sdk.cloud.gcp.mount import GCPConfig
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 

@@ -13,7 +13,7 @@ from strongroom_node.auth.github.engine import is_valid_map_key
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.web._status import require_available
+from strongroom_node.sdk.web.status import require_available
 
 T = TypeVar("T")
 

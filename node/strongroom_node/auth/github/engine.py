@@ -7,10 +7,10 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk.errors import UnsupportedPath
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams, sanitize_policies
-from strongroom_node.sdk.web._engine import WebEngine
+from strongroom_node.sdk.web.engine import WebEngine
 
 DEFAULT_KEY: Final = "default"
 """The map entry whose policies apply to every member, as in Vault."""

@@ -5,7 +5,7 @@ from typing import Final
 
 from strongroom_node.auth.github.engine import DEFAULT_KEY, TEAMS, USERS, GitHubEngine
 from strongroom_node.sdk.fields import Name
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request

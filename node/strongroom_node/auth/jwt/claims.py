@@ -8,9 +8,9 @@ import msgspec
 
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Role
 from strongroom_node.auth.jwt.remedies import suggest_claim_remedy
-from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
+from strongroom_node.sdk.diagnosis.notes import note_claims, note_failure
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._previous_alias import PREVIOUS_ALIAS_KEY
+from strongroom_node.sdk.internal.previous_alias import PREVIOUS_ALIAS_KEY
 from strongroom_node.sdk.jwt.claims import (
     LEEWAY_SECONDS,
     SKEW_SECONDS,

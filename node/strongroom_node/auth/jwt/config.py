@@ -11,7 +11,7 @@ from strongroom_node.auth.jwt.engine import JWTEngine, parse_provider_config
 from strongroom_node.auth.jwt.google import GoogleSettings, require_key_access, sign_assertion
 from strongroom_node.auth.jwt.provider import DISCOVERY_PATH, ISSUER_MISMATCH_MESSAGE, ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, Config
-from strongroom_node.sdk.diagnosis._notes import suggest_connection_remedy
+from strongroom_node.sdk.diagnosis.notes import suggest_connection_remedy
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import (
     Bool,
@@ -24,10 +24,10 @@ from strongroom_node.sdk.fields import (
     Unsupported,
     coerce_fields,
 )
-from strongroom_node.sdk.internal._list_fields import split_json_objects
-from strongroom_node.sdk.jwt._failures import ProviderThrottled, ProviderUnreachable
+from strongroom_node.sdk.internal.list_fields import split_json_objects
+from strongroom_node.sdk.jwt.failures import ProviderThrottled, ProviderUnreachable
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
-from strongroom_node.sdk.names._equivalents import declare_alias
+from strongroom_node.sdk.names.equivalents import declare_alias
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import RecordCheck, apply_request_fields

@@ -12,9 +12,9 @@ from strongroom_node.auth.jwt.provider import DiscoveryDocument, ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._group_source import GroupSourceByRole
-from strongroom_node.sdk.jwt._failures import translate_provider_error
+from strongroom_node.sdk.internal.group_source import GroupSourceByRole
 from strongroom_node.sdk.jwt.claims import Claims
+from strongroom_node.sdk.jwt.failures import translate_provider_error
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, SignedToken, load_pem_key
 from strongroom_node.sdk.jwt.key_sets import KeySet, verify_with_key_sets, verify_with_keys
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache

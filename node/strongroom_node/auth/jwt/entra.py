@@ -16,7 +16,7 @@ from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.web import WebRequestFailed
-from strongroom_node.sdk.web._segments import quote_segment
+from strongroom_node.sdk.web.segments import quote_segment
 
 GRAPH_URLS: Final = {
     "graph.microsoft.com": "https://graph.microsoft.com",

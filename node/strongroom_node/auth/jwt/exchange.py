@@ -14,10 +14,10 @@ from strongroom_node.auth.jwt import claims, state
 from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.record import CALLBACK_MODE_DEVICE, Role
 from strongroom_node.auth.jwt.state import OAuthState
-from strongroom_node.sdk.diagnosis._notes import note_failure
+from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
-from strongroom_node.sdk.jwt._failures import translate_provider_error
 from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
+from strongroom_node.sdk.jwt.failures import translate_provider_error
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

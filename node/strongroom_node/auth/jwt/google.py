@@ -17,14 +17,14 @@ from strongroom_node.auth.jwt.claims import read_user_claim, with_claim
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.cloud.gcp import client as gcp
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.jwt._failures import ProviderUnreachable
 from strongroom_node.sdk.jwt.claims import Claims
+from strongroom_node.sdk.jwt.failures import ProviderUnreachable
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.web import WebRequestFailed
-from strongroom_node.sdk.web._segments import quote_segment
+from strongroom_node.sdk.web.segments import quote_segment
 
 DIRECTORY_URL: Final = "https://admin.googleapis.com/admin/directory/v1"
 _SCOPES: Final = tuple(f"https://www.googleapis.com/auth/admin.directory.{kind}.readonly" for kind in ("group", "user"))

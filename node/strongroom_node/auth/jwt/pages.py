@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from html import escape
 from typing import Final
 
-from strongroom_node.sdk.internal._sandbox import CSP_HEADER, SANDBOX_WITH_FORMS
+from strongroom_node.sdk.internal.sandbox import CSP_HEADER, SANDBOX_WITH_FORMS
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 _HEAD: Final = (

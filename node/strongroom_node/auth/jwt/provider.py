@@ -16,7 +16,7 @@ from strongroom_node.sdk.jwt.jws import parse_jwks
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_request
-from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
+from strongroom_node.sdk.web.status import is_outage_status, is_throttling_status
 
 DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 ISSUER_MISMATCH_MESSAGE: Final = "the issuer in the discovery document does not match the configuration"

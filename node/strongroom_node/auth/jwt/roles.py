@@ -15,8 +15,8 @@ from strongroom_node.auth.jwt.record import (
 from strongroom_node.auth.jwt.state import STATE_TTL_SECONDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, Map, Name, SignedDuration, StringList, Text
-from strongroom_node.sdk.internal._list_fields import ScopeList
-from strongroom_node.sdk.internal._previous_alias import PREVIOUS_ALIAS_KEY
+from strongroom_node.sdk.internal.list_fields import ScopeList
+from strongroom_node.sdk.internal.previous_alias import PREVIOUS_ALIAS_KEY
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

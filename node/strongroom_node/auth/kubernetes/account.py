@@ -14,7 +14,7 @@ from joserfc.jwk import ECKey, RSAKey
 
 from strongroom_node.auth.kubernetes.engine import Config, Role
 from strongroom_node.sdk.crypto.certificates import read_public_key
-from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
+from strongroom_node.sdk.diagnosis.notes import note_claims, note_failure
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url

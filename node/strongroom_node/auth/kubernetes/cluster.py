@@ -9,12 +9,12 @@ import msgspec
 from strongroom_node.auth.kubernetes.account import ServiceAccount
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk import web
-from strongroom_node.sdk.diagnosis._notes import note_failure, suggest_connection_remedy
+from strongroom_node.sdk.diagnosis.notes import note_failure, suggest_connection_remedy
 from strongroom_node.sdk.errors import PermissionDenied, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_client
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.web._status import require_available
+from strongroom_node.sdk.web.status import require_available
 
 T = TypeVar("T")
 _CALLER_TOKEN_SOURCE: Final = "the login JWT"

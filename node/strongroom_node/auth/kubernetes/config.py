@@ -6,9 +6,9 @@ from strongroom_node.auth.kubernetes.account import load_public_key
 from strongroom_node.auth.kubernetes.engine import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, StringList, Text
-from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
-from strongroom_node.sdk.kubernetes._pod import has_pod_token, is_pod_api
+from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
 from strongroom_node.sdk.kubernetes.client import build_base_url
+from strongroom_node.sdk.kubernetes.pod import has_pod_token, is_pod_api
 from strongroom_node.sdk.request import Request
 
 PEM_KEYS_MAX: Final = 32

@@ -4,10 +4,10 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
-from strongroom_node.sdk.web._engine import WebEngine
+from strongroom_node.sdk.web.engine import WebEngine
 
 ALIAS_SOURCE_UID: Final = "serviceaccount_uid"
 ALIAS_SOURCE_NAME: Final = "serviceaccount_name"

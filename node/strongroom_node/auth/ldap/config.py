@@ -8,10 +8,10 @@ from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
 from strongroom_node.sdk.enterprise import NO_SCHEDULED_ROTATION, SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
-from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
-from strongroom_node.sdk.ldap._tls import list_recipients, require_tls_for_certificates
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
 from strongroom_node.sdk.ldap.settings import FIELDS, check_group_filter, parse_settings
+from strongroom_node.sdk.ldap.tls import list_recipients, require_tls_for_certificates
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Request

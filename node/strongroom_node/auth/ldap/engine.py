@@ -6,7 +6,7 @@ from urllib.parse import unquote
 import msgspec
 
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.ldap.settings import Settings
 from strongroom_node.sdk.names.validation import encode_key_segment

@@ -5,11 +5,11 @@ from typing import Final
 
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, PolicyMapping
 from strongroom_node.auth.ldap.lookup import BIND_FAILED_MESSAGE, DirectoryUser, authenticate, is_valid_username
-from strongroom_node.sdk.diagnosis._notes import note_failure, suggest_connection_remedy
+from strongroom_node.sdk.diagnosis.notes import note_failure, suggest_connection_remedy
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.ldap._failures import is_transient, translate_transient_error
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, DirectoryFailed
+from strongroom_node.sdk.ldap.failures import is_transient, translate_transient_error
 from strongroom_node.sdk.ldap.filters import FilterInvalid
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
 from strongroom_node.sdk.names.validation import fold_case, is_normalized_username

@@ -8,11 +8,11 @@ from typing import Final
 import structlog
 
 from strongroom_node.auth.ldap.engine import Config
-from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
+from strongroom_node.sdk.diagnosis.notes import note_claims, note_failure
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
-from strongroom_node.sdk.ldap._failures import is_transient
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Scope, Search
+from strongroom_node.sdk.ldap.failures import is_transient
 from strongroom_node.sdk.ldap.settings import DEREF_ALIASES_VALUES, NO_GROUPS_FILTER, USER_FILTER, Settings
 from strongroom_node.sdk.names.validation import (
     is_normalized_username,

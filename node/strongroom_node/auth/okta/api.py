@@ -19,7 +19,7 @@ from strongroom_node.sdk.api import (
     WebResponse,
 )
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.web._status import require_available
+from strongroom_node.sdk.web.status import require_available
 
 T = TypeVar("T")
 

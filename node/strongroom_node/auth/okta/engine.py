@@ -6,7 +6,7 @@ from urllib.parse import unquote
 import msgspec
 
 from strongroom_node.sdk.api import BadRequest, Engine, MountContext, Records, TokenParams, WebClient
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.names.validation import encode_key_segment
 
 

@@ -6,7 +6,7 @@ from strongroom_node.auth.radius.engine import CONFIG, Config
 from strongroom_node.auth.radius.exchange import NAME_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, StringList, Text
-from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params, sanitize_policies

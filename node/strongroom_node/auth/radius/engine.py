@@ -6,7 +6,7 @@ from urllib.parse import unquote
 import msgspec
 
 from strongroom_node.sdk.engine import Engine
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams

@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import UnsupportedPath
-from strongroom_node.sdk.internal._login_records import LoginRecords, RecordKind
+from strongroom_node.sdk.internal.login_records import LoginRecords, RecordKind
 from strongroom_node.sdk.token_fields import TokenParams
 
 _NAME: Final = re.compile(r"\w([\w.@-]*\w)?", re.ASCII)

@@ -15,7 +15,7 @@ from strongroom_node.auth.userpass.passwords import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Name, Text
-from strongroom_node.sdk.internal._field_aliases import ConfirmationField
+from strongroom_node.sdk.internal.field_aliases import ConfirmationField
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

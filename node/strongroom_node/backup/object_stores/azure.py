@@ -29,7 +29,6 @@ from strongroom_node.backup.object_stores.listing import (
     omit_empty,
     parse_xml,
 )
-from strongroom_node.sdk.cloud._environment import is_variable_true, read_variable
 from strongroom_node.sdk.cloud.azure.client import (
     ENVIRONMENTS,
     AzureClient,
@@ -38,6 +37,7 @@ from strongroom_node.sdk.cloud.azure.client import (
     create_rest_client,
     find_environment,
 )
+from strongroom_node.sdk.cloud.environment import is_variable_true, read_variable
 from strongroom_node.sdk.cloud.tokens import TokenCache
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 

@@ -19,10 +19,10 @@ from strongroom_node.backup.object_stores.listing import (
     parse_xml,
 )
 from strongroom_node.backup.object_stores.store import print_notice
-from strongroom_node.sdk.cloud._environment import is_variable_true, read_variable
-from strongroom_node.sdk.cloud.aws._host import HostKeys, load_s3_settings
 from strongroom_node.sdk.cloud.aws.client import AWSUnavailable
+from strongroom_node.sdk.cloud.aws.host import HostKeys, load_s3_settings
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host
+from strongroom_node.sdk.cloud.environment import is_variable_true, read_variable
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, UpstreamFailed
 
 

@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
+from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
 
 B = TypeVar("B", bound=msgspec.Struct)
 

@@ -18,7 +18,7 @@ from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
-from strongroom_node.sdk.internal._login_records import RecordKind
+from strongroom_node.sdk.internal.login_records import RecordKind
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sdk.token import TokenEntry

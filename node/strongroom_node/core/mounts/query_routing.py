@@ -8,7 +8,7 @@ from strongroom_node.core.mounts.router import Route, Router, trim_trailing_slas
 from strongroom_node.policy.query import Query
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import FieldInvalid
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.treatment import NamespaceFrom

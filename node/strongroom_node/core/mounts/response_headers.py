@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.core.mounts.router import Route
-from strongroom_node.sdk.internal._sandbox import CSP_HEADER, SANDBOX
+from strongroom_node.sdk.internal.sandbox import CSP_HEADER, SANDBOX
 from strongroom_node.sdk.response import APPROVAL_HEADER, WARNING_HEADER, EncodedResponse, Response
 
 _ALWAYS_ALLOWED: Final = (WARNING_HEADER, APPROVAL_HEADER, "Last-Modified")

@@ -11,7 +11,7 @@ from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
-from strongroom_node.sdk.internal._caching_engine import CachingEngine
+from strongroom_node.sdk.internal.caching_engine import CachingEngine
 from strongroom_node.sdk.internal.named_paths import NamedPath, index_named_paths
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.canonical import PathCanonicalizer

@@ -26,7 +26,7 @@ from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.errors import CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
-from strongroom_node.sdk.internal._login_records import RecordKind
+from strongroom_node.sdk.internal.login_records import RecordKind
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation, Request

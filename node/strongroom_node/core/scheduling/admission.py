@@ -13,8 +13,8 @@ from contextvars import Context
 from typing import Final, TypeVar
 
 from strongroom_cluster.forwarding.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS, abandon_task
-from strongroom_node.sdk.concurrency._fair_queue import FairQueue
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.concurrency.fair_queue import FairQueue
+from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.request import Request
 
 T = TypeVar("T")

@@ -15,9 +15,9 @@ from typing import Any, Final, TypeVar
 
 from strongroom_cluster.forwarding.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_node.sdk.concurrency._fair_queue import EXPIRY_INTERVAL_SECONDS, FairQueue, Ticket
+from strongroom_node.sdk.concurrency.fair_queue import EXPIRY_INTERVAL_SECONDS, FairQueue, Ticket
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.request import Request
 
 T = TypeVar("T")

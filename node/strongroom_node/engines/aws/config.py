@@ -15,8 +15,8 @@ from strongroom_node.engines.aws.engine import (
     RootConfig,
     render_name,
 )
-from strongroom_node.sdk.cloud.aws._recipients import SigningTargets, protect_aws_credentials
 from strongroom_node.sdk.cloud.aws.client import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
+from strongroom_node.sdk.cloud.aws.recipients import SigningTargets, protect_aws_credentials
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Int, StringList, Text
 from strongroom_node.sdk.parsing.durations import format_duration

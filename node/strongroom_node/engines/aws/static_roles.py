@@ -15,7 +15,7 @@ from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.engines.aws.engine import AWSSecretsEngine, translate_rejection
 from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorResponse
 from strongroom_node.sdk.cloud.aws.rotation import KEYS_MAX
-from strongroom_node.sdk.concurrency._record_scan import RecordScan
+from strongroom_node.sdk.concurrency.record_scan import RecordScan
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Duration, Int, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339

@@ -9,7 +9,7 @@ from strongroom_node.sdk.cloud.azure.client import quote_resource_id
 from strongroom_node.sdk.cloud.azure.mount import ID_CHARACTERS_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Name, StringList, Text
-from strongroom_node.sdk.internal._list_fields import JSONObjectsText
+from strongroom_node.sdk.internal.list_fields import JSONObjectsText
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request

@@ -15,8 +15,8 @@ from strongroom_node.engines.consul.engine import (
     describe_failure,
 )
 from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebRequestFailed, apply_request_fields
-from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
-from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
+from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal.unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.records import RecordCheck
 
 FIELDS: Final = {

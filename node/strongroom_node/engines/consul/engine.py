@@ -25,9 +25,9 @@ from strongroom_node.sdk.api import (
     create_tls_context,
     parse_base_url,
 )
-from strongroom_node.sdk.concurrency._throttling import retry_throttled
+from strongroom_node.sdk.concurrency.throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate
-from strongroom_node.sdk.web._status import require_available
+from strongroom_node.sdk.web.status import require_available
 
 REASON_CHARACTERS_MAX: Final = 256
 INVALID_TLS_MESSAGE: Final = "ca_cert is not a certificate, or client_key does not match client_cert"

@@ -34,7 +34,7 @@ from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
-from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
+from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.path import Path

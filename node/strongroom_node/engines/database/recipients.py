@@ -1,4 +1,4 @@
-"""The servers that receive a connection's credentials, and how TLS protects them. See `sdk/internal/_recipients.py`."""
+"""The servers that receive a connection's credentials, and how TLS protects them. See `sdk/internal/recipients.py`."""
 
 from typing import Any, Final
 
@@ -9,7 +9,7 @@ from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.tls import resolve_mysql_tls, select_verification
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._recipients import Protection, Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal.recipients import Protection, Recipient, require_sudo_for_new_recipients
 from strongroom_node.sdk.request import Request
 
 _PROTECTION_BY_VERIFICATION: Final = {

@@ -10,7 +10,7 @@ from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import CONFIGS
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_warning_response

@@ -7,8 +7,8 @@ from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.recipients import list_recipients
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._recipients import Protection
-from strongroom_node.sdk.internal._unused_certificates import is_pem, reject_certificates_without_tls
+from strongroom_node.sdk.internal.recipients import Protection
+from strongroom_node.sdk.internal.unused_certificates import is_pem, reject_certificates_without_tls
 from strongroom_node.sdk.request import Request
 
 _FOREIGN_TLS_OPTION: Final = re.compile(

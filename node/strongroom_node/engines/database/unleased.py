@@ -12,7 +12,7 @@ from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.connections import OPERATION_REVOKE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_warning_response, listing

@@ -8,10 +8,10 @@ from strongroom_client.common.urls import is_https
 from strongroom_node.engines.kubernetes.engine import CONFIG, Config, KubernetesSecretsEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Text
-from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
-from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
-from strongroom_node.sdk.kubernetes._pod import SERVICE_HOST, read_pod_ca
+from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal.unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.kubernetes.client import build_base_url
+from strongroom_node.sdk.kubernetes.pod import SERVICE_HOST, read_pod_ca
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Request

@@ -12,7 +12,7 @@ from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, build_base_url, create_client, is_pod_ca
 from strongroom_node.sdk.records import ROLES_MAX, Records
-from strongroom_node.sdk.web._status import is_throttling_status, parse_retry_after, require_available
+from strongroom_node.sdk.web.status import is_throttling_status, parse_retry_after, require_available
 
 HOST_VARIABLES: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT_HTTPS")
 """The environment variables in which Kubernetes gives a pod the API's address."""

@@ -26,7 +26,7 @@ from strongroom_node.engines.kv.store import load_config, load_secret, store_sec
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, FieldInvalid, Int, Map, Text
-from strongroom_node.sdk.internal._misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX
+from strongroom_node.sdk.internal.misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import WRITES, Request
 from strongroom_node.sdk.response import Response, build_not_found_response

@@ -7,7 +7,7 @@ from strongroom_node.engines.kv.engine import LIST_FIELDS, METADATA, KVEngine
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.concurrency.pacing import SLICE_RECORDS, Pacer, pre_encode_if_many_records
 from strongroom_node.sdk.fields import PAGE_FIELDS
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing

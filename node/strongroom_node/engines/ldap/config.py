@@ -18,11 +18,11 @@ from strongroom_node.engines.ldap.engine import (
 from strongroom_node.engines.ldap.records import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
-from strongroom_node.sdk.internal._recipients import require_sudo_for_new_recipients
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal.recipients import require_sudo_for_new_recipients
 from strongroom_node.sdk.ldap import settings
-from strongroom_node.sdk.ldap._tls import list_recipients, require_tls_for_certificates
 from strongroom_node.sdk.ldap.entries import normalize_dn
+from strongroom_node.sdk.ldap.tls import list_recipients, require_tls_for_certificates
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import RecordCheck, apply_request_fields

@@ -8,12 +8,12 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from strongroom_node.engines.ldap.records import CONFIG, Config
-from strongroom_node.sdk.concurrency._throttling import retry_throttled
+from strongroom_node.sdk.concurrency.throttling import retry_throttled
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
-from strongroom_node.sdk.ldap._failures import is_transient, translate_transient_error
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.directory import IDLE_MAX, Directory
+from strongroom_node.sdk.ldap.failures import is_transient, translate_transient_error
 from strongroom_node.sdk.ldap.results import describe_result
 from strongroom_node.sdk.ldap.settings import Settings
 from strongroom_node.sdk.password_policies import generate_policy_password

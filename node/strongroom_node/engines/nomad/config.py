@@ -26,8 +26,8 @@ from strongroom_node.sdk.api import (
     apply_request_fields,
     parse_base_url,
 )
-from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
-from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
+from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal.unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.records import RecordCheck
 
 REQUIRED_STORAGE_FORMAT: Final = 4

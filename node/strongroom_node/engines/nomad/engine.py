@@ -23,10 +23,10 @@ from strongroom_node.sdk.api import (
     create_tls_context,
     parse_base_url,
 )
-from strongroom_node.sdk.concurrency._throttling import retry_throttled
+from strongroom_node.sdk.concurrency.throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.web._status import require_available
+from strongroom_node.sdk.web.status import require_available
 
 T = TypeVar("T")
 

@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.x509.extensions import DNS, EMAIL, IP, OTHER_NA
 from strongroom_node.engines.pki.x509.validity import ValidityRequest
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
-from strongroom_node.sdk.internal._converted_fields import AddressList
+from strongroom_node.sdk.internal.converted_fields import AddressList
 from strongroom_node.sdk.request import Request
 
 _INLINE_CSR_CHARACTERS_MAX: Final = 4 << 10

@@ -35,7 +35,7 @@ from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.crypto.mldsa import MLDSA_FORMAT
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
-from strongroom_node.sdk.internal._caching_engine import CachingEngine
+from strongroom_node.sdk.internal.caching_engine import CachingEngine
 from strongroom_node.sdk.records import Records
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView

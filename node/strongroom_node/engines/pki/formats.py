@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.x509.keypair import PrivateKey
 from strongroom_node.engines.pki.x509.signer import IssuedCertificate
-from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import Block, encode_pem, parse_pem_blocks
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.request import Request
 
 if TYPE_CHECKING:
-    from strongroom_node.sdk.crypto._keystores import KeystoreOptions
+    from strongroom_node.sdk.crypto.keystores import KeystoreOptions
 
 FORMATS: Final = ("pem", "pem_bundle", "der")
 KEYSTORE_FORMATS: Final = ("pkcs12_bundle", "jks_bundle")
@@ -71,12 +71,12 @@ def parse_format(request: Request) -> tuple[str, "KeystoreOptions | None"]:
         return output_format, None
     if output_format not in KEYSTORE_FORMATS:
         raise BadRequest('the "format" parameter must be "pem", "der", "pem_bundle", "pkcs12_bundle" or "jks_bundle"')
-    from strongroom_node.sdk.crypto import _keystores  # noqa: PLC0415 - most servers never need it
+    from strongroom_node.sdk.crypto import keystores  # noqa: PLC0415 - most servers never need it
 
     fields = {name: request.fields[name] for name in ("format", *_KEYSTORE_FIELDS) if request.has(name)}
     try:
-        return "pem", _keystores.parse_keystore_options(fields)
-    except _keystores.KeystoreInvalid as error:
+        return "pem", keystores.parse_keystore_options(fields)
+    except keystores.KeystoreInvalid as error:
         raise BadRequest(str(error)) from None
 
 
@@ -87,14 +87,14 @@ async def convert_to_keystore(
 
     Call this before the certificate is stored, so that a failure issues nothing.
     """
-    from strongroom_node.sdk.crypto import _keystores  # noqa: PLC0415 - most servers never need it
+    from strongroom_node.sdk.crypto import keystores  # noqa: PLC0415 - most servers never need it
 
     blocks = parse_pem_blocks("\n".join([data["certificate"], *data.get("ca_chain", ())]))
     try:
         keystore = await engine.system.run_blocking(
-            _keystores.encode_keystore, options, key, [block.der for block in blocks], engine.now()
+            keystores.encode_keystore, options, key, [block.der for block in blocks], engine.now()
         )
-    except _keystores.KeystoreInvalid as error:
+    except keystores.KeystoreInvalid as error:
         raise BadRequest(str(error)) from None
     data["certificate"] = encode_base64(keystore)
 

@@ -10,7 +10,7 @@ from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import DNS, IP, decode_alternative_names
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.signer import IssuedCertificate
-from strongroom_node.sdk.names._hosts import is_hostname, parse_ip_address
+from strongroom_node.sdk.names.hosts import is_hostname, parse_ip_address
 from strongroom_storage.transaction import Transaction
 
 EXPIRY_INDEX: Final = "end/"

@@ -8,9 +8,9 @@ from strongroom_node.engines.pki.role_policy import parse_other_san
 from strongroom_node.engines.pki.x509.policies import parse_oid
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
-from strongroom_node.sdk.internal._converted_fields import AddressField, ConvertedField
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
-from strongroom_node.sdk.names._hosts import NameInvalid, to_ascii
+from strongroom_node.sdk.internal.converted_fields import AddressField, ConvertedField
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
+from strongroom_node.sdk.names.hosts import NameInvalid, to_ascii
 
 _PUNYCODE_PREFIX: Final = "xn--"
 _COMPARISONS_PER_IDNA_CHARACTER: Final = 130

@@ -23,7 +23,7 @@ from strongroom_node.engines.pki.issuer_store import put_issuer
 from strongroom_node.engines.pki.records import Issuer
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.serials import format_serial_key
-from strongroom_node.sdk.crypto._x509 import RSA_EXPONENT_BITS_MAX
+from strongroom_node.sdk.crypto.x509 import RSA_EXPONENT_BITS_MAX
 from strongroom_storage.transaction import Transaction
 
 

@@ -28,7 +28,7 @@ from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.signer import to_issued_certificate
 from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.crypto._x509 import format_serial
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, RequestError
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction

@@ -20,9 +20,9 @@ from strongroom_node.engines.pki.x509.validity import (
     compute_validity,
     format_timestamp,
 )
-from strongroom_node.sdk.crypto._x509 import COMMON_NAME_CHARACTERS_MAX
-from strongroom_node.sdk.names._domains import match_domains
-from strongroom_node.sdk.names._hosts import (
+from strongroom_node.sdk.crypto.x509 import COMMON_NAME_CHARACTERS_MAX
+from strongroom_node.sdk.names.domains import match_domains
+from strongroom_node.sdk.names.hosts import (
     NameInvalid,
     ParsedName,
     canonicalize_ip_address,

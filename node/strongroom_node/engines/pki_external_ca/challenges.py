@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 
 from strongroom_node.engines.pki_external_ca.records import DNS_01, Authorization, Challenge, Order, Role, TXTRecord
-from strongroom_node.sdk.acme._errors import ACMEError
-from strongroom_node.sdk.acme._keys import AccountKey, compute_dns_value
-from strongroom_node.sdk.acme._resources import ACMEAuthorization
-from strongroom_node.sdk.names._hosts import HOST_CHARACTERS_MAX
+from strongroom_node.sdk.acme.errors import ACMEError
+from strongroom_node.sdk.acme.keys import AccountKey, compute_dns_value
+from strongroom_node.sdk.acme.resources import ACMEAuthorization
+from strongroom_node.sdk.names.hosts import HOST_CHARACTERS_MAX
 
 
 def plan_authorization(

@@ -18,14 +18,14 @@ from strongroom_node.engines.pki_external_ca.records import (
     Role,
     StagedKey,
 )
-from strongroom_node.sdk.acme._client import ACMEClient
-from strongroom_node.sdk.acme._errors import ACMERejected
-from strongroom_node.sdk.acme._keys import AccountKey, decode_key, get_key_type
+from strongroom_node.sdk.acme.client import ACMEClient
+from strongroom_node.sdk.acme.errors import ACMERejected
+from strongroom_node.sdk.acme.keys import AccountKey, decode_key, get_key_type
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.web import create_tls_context
-from strongroom_node.sdk.web._engine import WebEngine
+from strongroom_node.sdk.web.engine import WebEngine
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 

@@ -8,14 +8,14 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.x509.oid import NameOID
 
 from strongroom_node.engines.pki_external_ca.records import Role
-from strongroom_node.sdk.acme._resources import IDENTIFIERS_MAX
-from strongroom_node.sdk.crypto._x509 import RSA_EXPONENT_BITS_MAX
+from strongroom_node.sdk.acme.resources import IDENTIFIERS_MAX
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, parse_pem_blocks
 from strongroom_node.sdk.crypto.keys import load_subject_key
+from strongroom_node.sdk.crypto.x509 import RSA_EXPONENT_BITS_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList
-from strongroom_node.sdk.names._domains import match_domains
-from strongroom_node.sdk.names._hosts import (
+from strongroom_node.sdk.names.domains import match_domains
+from strongroom_node.sdk.names.hosts import (
     HOST_CHARACTERS_MAX,
     NameInvalid,
     is_hostname,

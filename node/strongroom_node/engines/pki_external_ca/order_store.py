@@ -21,8 +21,8 @@ from strongroom_node.engines.pki_external_ca.records import (
     Status,
     hash_names,
 )
-from strongroom_node.sdk.acme._keys import build_csr, encode_key, generate_key
-from strongroom_node.sdk.acme._limits import ORDER_BACKOFF, Delay, compute_issuance_delay
+from strongroom_node.sdk.acme.keys import build_csr, encode_key, generate_key
+from strongroom_node.sdk.acme.limits import ORDER_BACKOFF, Delay, compute_issuance_delay
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
 

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.acme._limits import Delay
+from strongroom_node.sdk.acme.limits import Delay
 from strongroom_node.sdk.records import Records
 
 DNS_01: Final = "dns-01"

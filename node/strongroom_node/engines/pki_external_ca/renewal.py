@@ -9,7 +9,7 @@ from strongroom_node.engines.pki_external_ca import order_store, timing
 from strongroom_node.engines.pki_external_ca.dns.providers import find_manual_identifier
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
 from strongroom_node.engines.pki_external_ca.records import NAME_DELAYS, ORDERS, SERIES, Role, Series, hash_names
-from strongroom_node.sdk.acme._limits import CLOCK_TOLERANCE_SECONDS, DAY_SECONDS, Delay
+from strongroom_node.sdk.acme.limits import CLOCK_TOLERANCE_SECONDS, DAY_SECONDS, Delay
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView

@@ -15,7 +15,7 @@ from typing import Final
 
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.engines.pki_external_ca.records import Order, Series
-from strongroom_node.sdk.acme._limits import DAY_SECONDS
+from strongroom_node.sdk.acme.limits import DAY_SECONDS
 
 ORDER_TTL_SECONDS: Final = DAY_SECONDS
 """How long an order may take, as in Vault. A person may have to fulfill its challenges."""

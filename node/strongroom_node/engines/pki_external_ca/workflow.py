@@ -17,13 +17,13 @@ from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed
 from strongroom_node.engines.pki_external_ca.dns.providers import DNSClients, find_provider
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
 from strongroom_node.engines.pki_external_ca.records import ORDERS, Certificate, Order, Role, Status, TXTRecord
-from strongroom_node.sdk.acme._client import ACMEClient
-from strongroom_node.sdk.acme._errors import ACMEError, ACMERejected, ACMEUnavailable
-from strongroom_node.sdk.acme._limits import CLOCK_TOLERANCE_SECONDS, ISSUANCE_INTERVAL_SECONDS
-from strongroom_node.sdk.acme._resources import ACMEOrder, CertificateMismatch, parse_chain
+from strongroom_node.sdk.acme.client import ACMEClient
+from strongroom_node.sdk.acme.errors import ACMEError, ACMERejected, ACMEUnavailable
+from strongroom_node.sdk.acme.limits import CLOCK_TOLERANCE_SECONDS, ISSUANCE_INTERVAL_SECONDS
+from strongroom_node.sdk.acme.resources import ACMEOrder, CertificateMismatch, parse_chain
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import encode_der
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction

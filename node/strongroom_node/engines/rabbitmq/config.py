@@ -17,7 +17,7 @@ from strongroom_node.engines.rabbitmq.engine import (
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.fields import Bool, Duration, Text
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText, JSONObjectsText
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText, JSONObjectsText
 from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.path import Path

@@ -8,13 +8,13 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk import web
-from strongroom_node.sdk.concurrency._throttling import retry_throttled
+from strongroom_node.sdk.concurrency.throttling import retry_throttled
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.records import ROLES_MAX, Records
-from strongroom_node.sdk.web._segments import quote_segment
-from strongroom_node.sdk.web._status import require_available
+from strongroom_node.sdk.web.segments import quote_segment
+from strongroom_node.sdk.web.status import require_available
 
 REASON_CHARACTERS_MAX: Final = 256
 

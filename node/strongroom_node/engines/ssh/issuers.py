@@ -31,7 +31,7 @@ from strongroom_node.engines.ssh.issuer_store import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, declare_alias
+from strongroom_node.sdk.names.equivalents import Equivalent, declare_alias
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing

@@ -14,7 +14,7 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
-from strongroom_node.sdk.internal._converted_fields import AddressText
+from strongroom_node.sdk.internal.converted_fields import AddressText
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request

@@ -19,7 +19,7 @@ from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, require_
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Ignored, Int, KeyValue, Map, Text
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
 from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, is_address_allowed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing

@@ -21,7 +21,7 @@ from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, Issuer, 
 from strongroom_node.engines.ssh.keypair import SubjectKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, KeyValue, Text
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -32,7 +32,7 @@ from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.wire_format import build_json_prefix, decode_base64_field, encode_json_string
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text
-from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
+from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Exposure, Path, Where

@@ -39,7 +39,7 @@ from strongroom_node.engines.transit.wrapping import (
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, load_public_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.names.validation import is_name, validate_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request

@@ -22,7 +22,7 @@ from strongroom_node.engines.transit.record import HKDF, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text, Unsupported
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.path import Path

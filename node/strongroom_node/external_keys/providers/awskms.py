@@ -12,7 +12,6 @@ from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
-from strongroom_node.sdk.cloud.aws._recipients import SigningTargets, protect_aws_credentials
 from strongroom_node.sdk.cloud.aws.client import (
     AWS,
     AWSErrorResponse,
@@ -23,7 +22,8 @@ from strongroom_node.sdk.cloud.aws.client import (
     resolve_endpoint,
 )
 from strongroom_node.sdk.cloud.aws.partitions import REGION
-from strongroom_node.sdk.concurrency._throttling import retry_throttled
+from strongroom_node.sdk.cloud.aws.recipients import SigningTargets, protect_aws_credentials
+from strongroom_node.sdk.concurrency.throttling import retry_throttled
 from strongroom_node.sdk.crypto.mldsa import MLDSAPublicKey
 from strongroom_node.sdk.errors import (
     BadRequest,

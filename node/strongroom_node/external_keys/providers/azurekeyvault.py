@@ -15,7 +15,7 @@ from strongroom_node.sdk.cloud.azure.client import (
     quote_segment,
     require_text,
 )
-from strongroom_node.sdk.concurrency._throttling import RETRY_TIMEOUT_SECONDS
+from strongroom_node.sdk.concurrency.throttling import RETRY_TIMEOUT_SECONDS
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, UpstreamFailed
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Text

@@ -6,7 +6,7 @@ from strongroom_node.external_keys.provider import Provider, ProviderContext, Se
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
 from strongroom_node.sdk.cloud.gcp.client import GCPClient, build_api_url, parse_key_file
 from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c, encode_with_checksum
-from strongroom_node.sdk.concurrency._throttling import RETRY_TIMEOUT_SECONDS
+from strongroom_node.sdk.concurrency.throttling import RETRY_TIMEOUT_SECONDS
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, UpstreamFailed
 from strongroom_node.sdk.external_keys import ExternalPublicKey

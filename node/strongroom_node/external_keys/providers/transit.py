@@ -12,7 +12,7 @@ from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.common.urls import is_https
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
-from strongroom_node.sdk.concurrency._throttling import retry_throttled
+from strongroom_node.sdk.concurrency.throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate, parse_pem_blocks, trust_certificates
 from strongroom_node.sdk.errors import (
     BadRequest,
@@ -24,7 +24,7 @@ from strongroom_node.sdk.errors import (
 )
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Bool, Int, Text
-from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
+from strongroom_node.sdk.internal.unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.request import Request

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from strongroom_node.http.server.backlog import DetectorTable, OverloadDetector
-from strongroom_node.sdk.concurrency._fair_queue import WAIT_LIMIT_SECONDS_MIN, FairQueue, Ticket
+from strongroom_node.sdk.concurrency.fair_queue import WAIT_LIMIT_SECONDS_MIN, FairQueue, Ticket
 
 ClientAddress = tuple[str, int]
 """A client's address and port; empty and 0 for a Unix socket."""

@@ -32,7 +32,7 @@ from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, normalize_name
 from strongroom_node.namespaces.router import CHROOT_HEADER, NamespaceRouter
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.sdk.errors import RequestError, Unavailable
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.request import Operation, Request, Upload
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.watch.protocol import UNHEALTHY

@@ -10,7 +10,7 @@ from strongroom_node.http.response import build_headers
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.protocol import APIProtocol
 from strongroom_node.http.server.writer import log_unsent_error
-from strongroom_node.sdk.internal._websocket_stream import Close, FrameSource
+from strongroom_node.sdk.internal.websocket_stream import Close, FrameSource
 from strongroom_node.sdk.response import ChunkedBody, EncodedResponse
 
 WRITE_TIMEOUT_SECONDS: Final = 30.0

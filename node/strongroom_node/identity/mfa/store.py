@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from strongroom_node.identity.keys import encode_name, is_id
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import Enforcement, MFAMethod, WebAuthnSettings
-from strongroom_node.sdk.concurrency._record_scan import RecordScan
+from strongroom_node.sdk.concurrency.record_scan import RecordScan
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_uuid

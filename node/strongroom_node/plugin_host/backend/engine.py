@@ -21,7 +21,7 @@ from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.plugin_host.instance import PluginInstance
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable, UnsupportedOperation, format_multierror
-from strongroom_node.sdk.internal._error_headers import attach_plugin_headers
+from strongroom_node.sdk.internal.error_headers import attach_plugin_headers
 from strongroom_node.sdk.login import Renewal
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.protobuf_messages import Empty

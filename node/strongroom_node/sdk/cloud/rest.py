@@ -30,8 +30,8 @@ from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
 from strongroom_node.sdk.errors import RequestError, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status, parse_retry_after
 from strongroom_node.sdk.web.response import WebDisconnected
+from strongroom_node.sdk.web.status import is_outage_status, is_throttling_status, parse_retry_after
 
 T = TypeVar("T")
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from strongroom_node.sdk.diagnosis._notes import note_failure
+from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import BadRequest
 
 LEEWAY_SECONDS: Final = 150.0

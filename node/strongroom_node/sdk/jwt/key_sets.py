@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from joserfc.jwk import Key
 
-from strongroom_node.sdk.diagnosis._notes import note_failure
+from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.jwt.jws import SignedToken
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache

@@ -6,11 +6,11 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from strongroom_node.sdk.jwt._failures import ProviderThrottled, ProviderUnreachable
+from strongroom_node.sdk.jwt.failures import ProviderThrottled, ProviderUnreachable
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebRequestFailed, send_request
-from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebResponseTooLarge
+from strongroom_node.sdk.web.status import is_outage_status, is_throttling_status
 
 _OK: Final = 200
 _ERROR_CODE: Final = re.compile(r"[A-Za-z_]{1,40}")

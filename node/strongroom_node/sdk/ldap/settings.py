@@ -11,7 +11,7 @@ from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.sdk.crypto.certificates import load_certificate, trust_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.request import Request
 

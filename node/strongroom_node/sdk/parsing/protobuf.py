@@ -44,6 +44,6 @@ def decode_message(data: bytes) -> dict[int, list[WireValue]]:
 
 @cache  # an import statement in each call would take a fifth of the time of decoding
 def _load_codec() -> ModuleType:
-    from strongroom_node.sdk.parsing import _protobuf_codec  # noqa: PLC0415  -- loads protobuf
+    from strongroom_node.sdk.parsing import protobuf_codec  # noqa: PLC0415  -- loads protobuf
 
-    return _protobuf_codec
+    return protobuf_codec

@@ -33,17 +33,17 @@ class Timestamp:
 
 def encode_message(message: object) -> bytes:
     """Encode a message."""
-    from strongroom_node.sdk.parsing import _protobuf_codec  # noqa: PLC0415  -- loads protobuf
+    from strongroom_node.sdk.parsing import protobuf_codec  # noqa: PLC0415  -- loads protobuf
 
-    return _protobuf_codec.encode_dataclass(message)
+    return protobuf_codec.encode_dataclass(message)
 
 
 def parse_message(message_type: type[T], data: bytes) -> T:
     """Decode a message. Raises ProtobufInvalid."""
-    from strongroom_node.sdk.parsing import _protobuf_codec  # noqa: PLC0415  -- loads protobuf
+    from strongroom_node.sdk.parsing import protobuf_codec  # noqa: PLC0415  -- loads protobuf
 
     try:
-        message: T = _protobuf_codec.decode_dataclass(message_type, data)
-    except _protobuf_codec.ERRORS:
+        message: T = protobuf_codec.decode_dataclass(message_type, data)
+    except protobuf_codec.ERRORS:
         raise ProtobufInvalid from None
     return message

@@ -7,8 +7,8 @@ from typing import Final
 
 from botocore import exceptions
 
-from strongroom_node.sdk.cloud.aws._codes import OUTAGE_CODES
-from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
+from strongroom_node.sdk.cloud.aws.codes import OUTAGE_CODES
+from strongroom_node.sdk.web.status import is_outage_status, is_throttling_status
 from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRefused, SealUnavailable, UnwrapFailed
 
 _WRONG_KEY_CODES: Final = frozenset({"IncorrectKeyException", "InvalidCiphertextException"})

@@ -7,8 +7,8 @@ from aiobotocore.config import AioConfig
 from aiobotocore.utils import AioIMDSRegionProvider
 from botocore.exceptions import BotoCoreError, ClientError
 
-from strongroom_node.sdk.cloud.aws._session import create_session
-from strongroom_node.sdk.cloud.aws._transport import SDKTransport
+from strongroom_node.sdk.cloud.aws.session import create_session
+from strongroom_node.sdk.cloud.aws.transport import SDKTransport
 from strongroom_node.seals.awskms.credentials import KMSCredentialProvider
 from strongroom_node.seals.awskms.failures import classify_error
 from strongroom_node.seals.awskms.settings import REGION_DEFAULT, AWSKMSSettings, parse_arn_account, replace_arn_region

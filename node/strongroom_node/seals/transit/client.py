@@ -8,7 +8,7 @@ import msgspec
 
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse
-from strongroom_node.sdk.web._status import is_outage_status
+from strongroom_node.sdk.web.status import is_outage_status
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 

@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 import structlog
 
-from strongroom_node.sdk.acme._client import ACMEClient
-from strongroom_node.sdk.acme._errors import ACMEError, ACMERejected
-from strongroom_node.sdk.acme._keys import AccountKey, PrivateKey, decode_key, generate_key, parse_key
-from strongroom_node.sdk.acme._limits import CLOCK_TOLERANCE_SECONDS, DAY_SECONDS
+from strongroom_node.sdk.acme.client import ACMEClient
+from strongroom_node.sdk.acme.errors import ACMEError, ACMERejected
+from strongroom_node.sdk.acme.keys import AccountKey, PrivateKey, decode_key, generate_key, parse_key
+from strongroom_node.sdk.acme.limits import CLOCK_TOLERANCE_SECONDS, DAY_SECONDS
 from strongroom_node.sdk.web import create_tls_context
 from strongroom_node.server.acme.settings import ACMESettings
 from strongroom_node.server.certificates import store_key_pair

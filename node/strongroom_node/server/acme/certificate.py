@@ -18,11 +18,11 @@ from msgspec.structs import replace
 from strongroom_client.common.backoff import Backoff
 from strongroom_client.common.clock import SystemClock
 from strongroom_node.process.unit_hints import add_unit_hint
-from strongroom_node.sdk.acme._client import ACMEClient
-from strongroom_node.sdk.acme._errors import ACMEError, ACMERejected, ACMEUnavailable
-from strongroom_node.sdk.acme._keys import build_csr, decode_key, encode_key, generate_key
-from strongroom_node.sdk.acme._limits import DAY_SECONDS, Delay
-from strongroom_node.sdk.acme._resources import ACMEOrder, CertificateMismatch, parse_chain
+from strongroom_node.sdk.acme.client import ACMEClient
+from strongroom_node.sdk.acme.errors import ACMEError, ACMERejected, ACMEUnavailable
+from strongroom_node.sdk.acme.keys import build_csr, decode_key, encode_key, generate_key
+from strongroom_node.sdk.acme.limits import DAY_SECONDS, Delay
+from strongroom_node.sdk.acme.resources import ACMEOrder, CertificateMismatch, parse_chain
 from strongroom_node.server.acme import state as states
 from strongroom_node.server.acme.account import ListenerAccount
 from strongroom_node.server.acme.responder import ChallengeResponder

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final, cast
 
 from strongroom_node.http.server.sockets import bind_tcp
-from strongroom_node.sdk.acme._keys import AccountKey
+from strongroom_node.sdk.acme.keys import AccountKey
 
 HEAD_BYTES_MAX: Final = 8 << 10
 CONNECTIONS_MAX: Final = 128

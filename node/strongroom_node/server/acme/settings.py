@@ -8,10 +8,10 @@ from typing import Final
 
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.sdk.acme._client import check_directory_url
-from strongroom_node.sdk.acme._keys import ExternalAccountBinding, encode_key, parse_key
-from strongroom_node.sdk.acme._resources import IDENTIFIERS_MAX
-from strongroom_node.sdk.names._hosts import is_hostname, parse_ip_address
+from strongroom_node.sdk.acme.client import check_directory_url
+from strongroom_node.sdk.acme.keys import ExternalAccountBinding, encode_key, parse_key
+from strongroom_node.sdk.acme.resources import IDENTIFIERS_MAX
+from strongroom_node.sdk.names.hosts import is_hostname, parse_ip_address
 from strongroom_node.sdk.web import create_tls_context
 
 DEFAULT_DIRECTORY_URL: Final = "https://acme-v02.api.letsencrypt.org/directory"

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.sdk.acme._resources import list_dns_names
+from strongroom_node.sdk.acme.resources import list_dns_names
 from strongroom_node.server.acme.certificate import ACMECertificate
 from strongroom_node.server.acme.responder import ChallengeResponder
 from strongroom_node.server.acme.settings import ACMESettings, load_acme_settings

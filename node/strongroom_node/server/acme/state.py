@@ -12,7 +12,7 @@ import msgspec
 from cryptography import x509
 from msgspec.structs import replace
 
-from strongroom_node.sdk.acme._limits import (
+from strongroom_node.sdk.acme.limits import (
     ISSUANCE_INTERVAL_SECONDS,
     ORDER_BACKOFF,
     Delay,

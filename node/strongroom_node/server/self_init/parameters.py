@@ -9,7 +9,7 @@ from difflib import get_close_matches
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.config.initialize.stanza import SelfInitRequest
-from strongroom_node.sdk.internal._misspelled_fields import iter_misspelled_restrictions
+from strongroom_node.sdk.internal.misspelled_fields import iter_misspelled_restrictions
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS
 

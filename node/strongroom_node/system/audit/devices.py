@@ -12,9 +12,9 @@ from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.problems.members import may_have_audit_backlog
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
-from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
-from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
+from strongroom_node.sdk.internal.unused_certificates import reject_certificates_without_tls
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

@@ -27,7 +27,7 @@ from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.identity.display_names import find_display_name
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.parsing.encoding import decode_base64url
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

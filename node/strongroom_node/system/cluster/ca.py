@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.ha.cluster_ca import find_signing_ca
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request

@@ -14,7 +14,7 @@ from strongroom_node.backup.snapshots.restorer import RebuildJob
 from strongroom_node.ha.catch_up.ledger import CatchUpSource
 from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask, NodeSettings, run_conversion
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

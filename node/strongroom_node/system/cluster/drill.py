@@ -18,7 +18,7 @@ from strongroom_node.ha.drill_record import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from strongroom_node.runtime.problems.node import describe_public_problems
 from strongroom_node.runtime.problems.report import list_problems
 from strongroom_node.sdk.fields import AnyValue
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

@@ -10,7 +10,7 @@ from strongroom_node.runtime.cluster.raft import RaftCoordination
 from strongroom_node.runtime.problems.report import list_restart_blockers
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request

@@ -8,7 +8,7 @@ from msgspec.structs import asdict
 from strongroom_node.backup.log_archive.drill import RecoveryDrillResult, RecoveryDrillStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Number, StringList, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

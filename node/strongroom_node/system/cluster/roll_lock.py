@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from strongroom_node.ha.roll_lock import TTL_SECONDS_MAX, RollLock, acquire_roll_lock, find_roll_lock, release_roll_lock
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request

@@ -12,7 +12,7 @@ from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.restore.amendment import Amendment
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream, build_warning_response

@@ -6,7 +6,7 @@ from strongroom_cluster.replicas.messages import FIRST_CHECK_FORMAT
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.runtime.cluster.file import FileBackend
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -10,8 +10,8 @@ from strongroom_node.events.selector import EventSelector
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Bool, Int, StringList, Text
-from strongroom_node.sdk.internal._websocket_stream import build_websocket_stream, require_upgrade
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.internal.websocket_stream import build_websocket_stream, require_upgrade
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -39,7 +39,7 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     components, feed = engine.components, engine.components.event_feed
     require_upgrade(request.headers)
     if not request.get("json"):
-        await import_in_thread("strongroom_node.sdk.parsing._protobuf_codec")
+        await import_in_thread("strongroom_node.sdk.parsing.protobuf_codec")
     selector = EventSelector([request.fields["type"]], _list_namespace_patterns(request), request.get("filter", ""))
     position: str = request.get("after", "")
     if position and not _can_resume(feed, position, selector):

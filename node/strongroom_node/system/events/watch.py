@@ -21,7 +21,7 @@ from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, iter_time_sl
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Int, Map, Text
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Int, StringList, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import apply_request_fields

@@ -29,8 +29,8 @@ from strongroom_node.sdk.fields import (
     StringList,
     Text,
 )
-from strongroom_node.sdk.internal._list_fields import get_public_type
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.internal.list_fields import get_public_type
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

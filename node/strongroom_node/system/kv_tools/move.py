@@ -18,7 +18,7 @@ from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import load_config
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

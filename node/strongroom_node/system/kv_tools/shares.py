@@ -10,7 +10,7 @@ from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Duration, Map, Text
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Exposure, Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request

@@ -22,7 +22,7 @@ from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, Version
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request

@@ -10,7 +10,7 @@ from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import MountPath, Text
-from strongroom_node.sdk.internal._trash import describe_deletion
+from strongroom_node.sdk.internal.trash import describe_deletion
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response, build_warning_response

@@ -18,9 +18,9 @@ from strongroom_node.engines.registry import ALIASES, LEGACY_TYPES
 from strongroom_node.identity.lockout import describe_lockout
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, coerce_fields
-from strongroom_node.sdk.internal._misspelled_fields import reject_misspelled_restrictions
+from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.mount import RUNNING_VERSION
-from strongroom_node.sdk.parsing._credential_headers import is_credential_header
+from strongroom_node.sdk.parsing.credential_headers import is_credential_header
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.mounts.plugin_fields import MountType, PluginName, PluginVersion, resolve_mount_type

@@ -13,11 +13,11 @@ from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.namespaces.inline_login import PATH_CHARACTERS_MAX, is_clean_path
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.diagnosis._notes import Diagnosis, collect_diagnosis
+from strongroom_node.sdk.diagnosis.notes import Diagnosis, collect_diagnosis
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
 from strongroom_node.sdk.fields import Bool, Int, Map, StringList, Text
 from strongroom_node.sdk.login import Login
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Auth, Response

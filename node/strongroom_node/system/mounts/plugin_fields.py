@@ -7,7 +7,7 @@ from strongroom_node.core.mounts.external import normalize_version
 from strongroom_node.engines.registry import ALIASES, LEGACY_TYPES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, FieldInvalid, Map, Text
-from strongroom_node.sdk.internal._converted_fields import ConvertedField
+from strongroom_node.sdk.internal.converted_fields import ConvertedField
 
 _TEXT: Final = Text()
 _MAP: Final = Map()

@@ -21,7 +21,7 @@ from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest, RequestError, RootNamespaceOnly
 from strongroom_node.sdk.fields import Field, FieldInvalid, Ignored, StringList, Text, Unsupported
-from strongroom_node.sdk.internal._list_fields import SpaceSeparatedText
+from strongroom_node.sdk.internal.list_fields import SpaceSeparatedText
 from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request

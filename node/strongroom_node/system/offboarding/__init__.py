@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from strongroom_node.core.offboarding.service import TASK_KIND
 from strongroom_node.sdk.fields import AnyValue, Bool, Map, StringList, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

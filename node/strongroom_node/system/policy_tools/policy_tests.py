@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.policy.assertions import PolicyTestsInvalid, run_policy_tests
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Int, Map
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -17,7 +17,7 @@ from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Map, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

@@ -15,7 +15,7 @@ from strongroom_node.core.ceremonies.bodies import RekeyBody, parse_body
 from strongroom_node.core.mounts.held_requests import consume_token_use
 from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
-from strongroom_node.sdk.names._equivalents import declare_alias
+from strongroom_node.sdk.names.equivalents import declare_alias
 from strongroom_node.sdk.path import Exposure, Handler, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response

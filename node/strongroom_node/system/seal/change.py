@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, declare_alias
+from strongroom_node.sdk.names.equivalents import Equivalent, declare_alias
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 from strongroom_node.core.ceremonies import rotate as rotation
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, declare_alias
+from strongroom_node.sdk.names.equivalents import Equivalent, declare_alias
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response

@@ -6,7 +6,7 @@ from msgspec.structs import asdict, replace
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Int, StringList
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

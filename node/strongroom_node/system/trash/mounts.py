@@ -8,7 +8,7 @@ from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, MountPath, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.namespaces.trash import TrashedNamespace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, MountPath, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request

@@ -7,7 +7,7 @@ from strongroom_node.engines.kv.trash import erase_entries, iter_trash
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses

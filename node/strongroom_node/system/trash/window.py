@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Final
 
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import Int
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -8,7 +8,7 @@ from strongroom_node.namespaces.limits import Usage
 from strongroom_node.namespaces.store import NamespaceLimits, NamespaceRecord
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Int, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request

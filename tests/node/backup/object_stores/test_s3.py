@@ -13,7 +13,7 @@ from strongroom_node.backup.object_stores.buckets import S3Bucket
 from strongroom_node.backup.object_stores.cloud import CloudObjectStore
 from strongroom_node.backup.object_stores.retries import Retrier
 from strongroom_node.backup.object_stores.store import read_object
-from strongroom_node.sdk.cloud.aws._session import create_session
+from strongroom_node.sdk.cloud.aws.session import create_session
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.takeover.sources.s3 import resolve_storage
 

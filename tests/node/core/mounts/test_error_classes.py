@@ -13,7 +13,7 @@ from strongroom_node.engines.database.plugins.mongodb_session import _translate_
 from strongroom_node.engines.database.plugins.port import UserChange
 from strongroom_node.external_keys.backend import CALL_TIMEOUT_SECONDS
 from strongroom_node.http.errors import map_error_to_status
-from strongroom_node.sdk.concurrency import _throttling
+from strongroom_node.sdk.concurrency import throttling
 from strongroom_node.sdk.errors import RequestError, SystemThrottled, SystemUnreachable, Unavailable
 
 pytestmark = pytest.mark.integration
@@ -29,9 +29,9 @@ TREATMENT = {  # status, state, whether a revocation keeps its attempts
 
 @pytest.fixture
 def clock(monkeypatch):
-    monkeypatch.setattr(_throttling, "clock", InstantClock())
+    monkeypatch.setattr(throttling, "clock", InstantClock())
     monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client.RETRY_BACKOFF", Backoff(0.001))
-    return _throttling.clock
+    return throttling.clock
 
 
 @pytest.fixture
@@ -94,7 +94,7 @@ async def test_throttled_call_is_retried_only_within_the_deadline(clock, retry_a
         raise SystemThrottled("status 429", retry_after_seconds=retry_after)
 
     with pytest.raises(SystemThrottled):
-        await _throttling.retry_throttled(call)
+        await throttling.retry_throttled(call)
     assert clock.sleeps == sleeps
 
 

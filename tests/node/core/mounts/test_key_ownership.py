@@ -11,7 +11,7 @@ from support.pytest_plugins.request_observer import record_requests
 from support.samples.rules import deny
 
 from strongroom_node.sdk.errors import PolicyDenied
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.request import Operation
 
 

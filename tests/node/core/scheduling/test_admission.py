@@ -10,8 +10,8 @@ from support.harness.node import running_node
 
 from strongroom_cluster.forwarding.abandonment import ABANDON_CALLBACKS, abandon_task
 from strongroom_node.core.scheduling.admission import BATCH_MAX, BATCH_MIN, RequestAdmission
-from strongroom_node.sdk.concurrency._fair_queue import FairQueue
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.concurrency.fair_queue import FairQueue
+from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.request import Operation, Request
 
 

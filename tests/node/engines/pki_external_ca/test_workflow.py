@@ -18,7 +18,7 @@ from strongroom_node.engines.pki_external_ca import order_store, workflow
 from strongroom_node.engines.pki_external_ca.paths import orders
 from strongroom_node.engines.pki_external_ca.records import ORDERS
 from strongroom_node.engines.pki_external_ca.timing import SILENT_SERVER_GRACE_SECONDS
-from strongroom_node.sdk.acme._keys import generate_key
+from strongroom_node.sdk.acme.keys import generate_key
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, UpstreamFailed
 
 RECORD = f"_acme-challenge.{NAME}"

@@ -17,7 +17,7 @@ from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_node.http.server import backlog
 from strongroom_node.http.server.outbox import Outbox
 from strongroom_node.http.wire.head_preview import BODY_BYTES_MAX
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.internal.overload import Overloaded
 
 BODY = b'{"data":{"a":"b"}}'
 LIMIT = backlog.LOSSES_MIN

@@ -19,7 +19,7 @@ from strongroom_node.http import local
 from strongroom_node.http.server.health import GRACE_SECONDS, IDLE_SECONDS_MIN, ListenerHealth
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.sdk.errors import NoActiveNode
-from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.watch.protocol import UNHEALTHY
 

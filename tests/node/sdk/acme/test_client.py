@@ -15,10 +15,10 @@ from support.samples.certificates import Issued
 from support.servers.public_ca import zone
 from support.servers.public_ca.pebble import EAB_KEY_ID, EAB_MAC_KEY, Pebble
 
-from strongroom_node.sdk.acme import _keys as keys
-from strongroom_node.sdk.acme._client import NONCE_ATTEMPTS_MAX, ACMEClient, check_directory_url
-from strongroom_node.sdk.acme._errors import DETAIL_CHARACTERS_MAX, ACMEError, ACMERejected, ACMEUnavailable
-from strongroom_node.sdk.acme._resources import CHAIN_LENGTH_MAX, CertificateMismatch, list_dns_names, parse_chain
+from strongroom_node.sdk.acme import keys
+from strongroom_node.sdk.acme.client import NONCE_ATTEMPTS_MAX, ACMEClient, check_directory_url
+from strongroom_node.sdk.acme.errors import DETAIL_CHARACTERS_MAX, ACMEError, ACMERejected, ACMEUnavailable
+from strongroom_node.sdk.acme.resources import CHAIN_LENGTH_MAX, CertificateMismatch, list_dns_names, parse_chain
 from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.web import create_tls_context
 

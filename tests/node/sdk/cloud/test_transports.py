@@ -13,8 +13,8 @@ from support.servers.loopback import HOST
 from strongroom_client.auth.aws_login import find_aws_keys
 from strongroom_client.auth.gcp_identity import open_transport
 from strongroom_client.errors import CredentialsUnavailable
-from strongroom_node.sdk.cloud.aws._host_region import fetch_host_region
-from strongroom_node.sdk.cloud.aws._session import create_session, resolve_keys
+from strongroom_node.sdk.cloud.aws.host_region import fetch_host_region
+from strongroom_node.sdk.cloud.aws.session import create_session, resolve_keys
 from strongroom_node.sdk.cloud.rest import ErrorDetails, RESTClient
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.seals.awskms.keys import AWSKeyService

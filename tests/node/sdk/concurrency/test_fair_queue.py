@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.sdk.concurrency._fair_queue import RECOVERY_SECONDS, FairQueue
+from strongroom_node.sdk.concurrency.fair_queue import RECOVERY_SECONDS, FairQueue
 
 SOURCES = st.tuples(*[st.sampled_from("abc")] * 3)
 ITEMS = st.lists(st.tuples(SOURCES, st.booleans()), min_size=1, max_size=40)

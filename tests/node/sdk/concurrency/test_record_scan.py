@@ -2,7 +2,7 @@ import pytest
 from support.harness.node import running_node
 from support.samples.crowds import put_all
 
-from strongroom_node.sdk.concurrency._record_scan import RecordScan
+from strongroom_node.sdk.concurrency.record_scan import RecordScan
 
 
 @pytest.mark.parametrize("is_applied", [True, False])

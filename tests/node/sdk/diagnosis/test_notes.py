@@ -2,7 +2,7 @@
 
 import asyncio
 
-from strongroom_node.sdk.diagnosis._notes import Diagnosis, collect_diagnosis, note_claims, note_failure
+from strongroom_node.sdk.diagnosis.notes import Diagnosis, collect_diagnosis, note_claims, note_failure
 
 
 async def test_notes_of_concurrent_and_later_logins_are_not_collected():

@@ -4,7 +4,7 @@ import pytest
 
 from strongroom_node.sdk.errors import SystemThrottled, SystemUnreachable
 from strongroom_node.sdk.web import WebResponse
-from strongroom_node.sdk.web._status import require_available
+from strongroom_node.sdk.web.status import require_available
 
 
 def classify(status, **options):

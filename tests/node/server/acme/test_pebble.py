@@ -22,8 +22,8 @@ from support.servers.public_ca.zone import running_zone
 from support.servers.server import BINARY, clean_environment, free_port, stop
 
 from strongroom_node.process.tree.table import list_processes
-from strongroom_node.sdk.acme._keys import generate_key
-from strongroom_node.sdk.acme._resources import list_dns_names
+from strongroom_node.sdk.acme.keys import generate_key
+from strongroom_node.sdk.acme.resources import list_dns_names
 from strongroom_node.server.certificates import store_key_pair
 
 pytestmark = [pytest.mark.interop, pytest.mark.loopback_only]

@@ -7,7 +7,7 @@ import pytest
 from support.fakes.public_ca.listeners import CHALLENGE_PATH, NAME, fetch_challenge, send_raw
 from support.servers.server import free_port
 
-from strongroom_node.sdk.acme._keys import AccountKey, generate_key
+from strongroom_node.sdk.acme.keys import AccountKey, generate_key
 from strongroom_node.server.acme import responder as responder_module
 from strongroom_node.server.acme.responder import HEAD_BYTES_MAX, ChallengeResponder
 

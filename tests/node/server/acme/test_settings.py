@@ -13,7 +13,7 @@ from support.servers.server import free_port
 from strongroom_node.config.reload import plan_reload
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.http.server.tls import TLSInvalid
-from strongroom_node.sdk.acme._keys import generate_key
+from strongroom_node.sdk.acme.keys import generate_key
 from strongroom_node.server.acme.settings import load_acme_settings
 from strongroom_node.server.acme.state import OrderState
 from strongroom_node.server.certificates import create_bootstrap_certificate, load_stored_certificate, store_key_pair

@@ -13,8 +13,8 @@ from support.fakes.scripted_http import DISCONNECT, respond
 from support.harness.polling import wait_until
 
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.sdk.acme._keys import generate_key
-from strongroom_node.sdk.acme._resources import list_dns_names
+from strongroom_node.sdk.acme.keys import generate_key
+from strongroom_node.sdk.acme.resources import list_dns_names
 from strongroom_node.server import certificates
 from strongroom_node.server.acme import certificate as certificate_module
 from strongroom_node.server.acme.state import CONTESTED_ATTEMPTS_MAX, PendingOrder

@@ -8,7 +8,7 @@ from support.harness.connection_guard import disable_name_resolution
 from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 
-from strongroom_node.sdk.acme._keys import compute_dns_value
+from strongroom_node.sdk.acme.keys import compute_dns_value
 from strongroom_node.sdk.errors import NotFound
 
 NAME = f"www.{ZONE}"

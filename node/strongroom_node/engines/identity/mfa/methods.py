@@ -10,7 +10,7 @@ from strongroom_node.engines.identity.mfa.settings import FIELDS, PARSERS
 from strongroom_node.identity.mfa.records import MFAMethod
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.names._equivalents import Equivalent, declare_alias
+from strongroom_node.sdk.names.equivalents import Equivalent, declare_alias
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing

@@ -9,7 +9,7 @@ from strongroom_node.identity.mfa.records import MFAMethod, WebAuthnSettings
 from strongroom_node.policy.query import Query
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Duration, Field, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request

@@ -13,7 +13,7 @@ from strongroom_node.sdk.crypto.qr import QRCapacityExceeded, render_png
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, Text
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request

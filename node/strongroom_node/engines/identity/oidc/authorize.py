@@ -16,7 +16,7 @@ from strongroom_node.engines.identity.oidc.providers import find_provider
 from strongroom_node.engines.identity.oidc.records import Grant, OIDCClient, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import OPENID
 from strongroom_node.sdk.fields import Int, Text
-from strongroom_node.sdk.internal._list_fields import SpaceSeparatedText
+from strongroom_node.sdk.internal.list_fields import SpaceSeparatedText
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_plain_response

@@ -15,7 +15,7 @@ from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
 from strongroom_node.sdk.errors import PermissionDenied
-from strongroom_node.sdk.internal._scim import BASE_PATH
+from strongroom_node.sdk.internal.scim import BASE_PATH
 from strongroom_node.sdk.request import Operation, Request
 
 _KINDS: Final[tuple[Kind, ...]] = ("user", "group")

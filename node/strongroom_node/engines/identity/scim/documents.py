@@ -8,7 +8,7 @@ from strongroom_node.engines.identity.scim.messages import Document
 from strongroom_node.identity import groups, keys, scim
 from strongroom_node.identity.scim import Kind, SCIMClient, SCIMResource
 from strongroom_node.sdk.concurrency.pacing import KEY_COST, iter_time_sliced
-from strongroom_node.sdk.internal._scim import BASE_PATH
+from strongroom_node.sdk.internal.scim import BASE_PATH
 from strongroom_node.sdk.parsing.timestamps import format_micros
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._scim import SCIMConflict, SCIMInvalid
+from strongroom_node.sdk.internal.scim import SCIMConflict, SCIMInvalid
 from strongroom_storage.transaction import Transaction
 
 MEMBERSHIP_BATCH_SIZE: Final = 1000

@@ -8,7 +8,7 @@ from strongroom_node.identity.records import Entity
 from strongroom_node.identity.scim import SCIMClient
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.internal._previous_alias import JWT_MOUNT_TYPES, PREVIOUS_ALIAS_KEY
+from strongroom_node.sdk.internal.previous_alias import JWT_MOUNT_TYPES, PREVIOUS_ALIAS_KEY
 from strongroom_storage.view import StorageView
 
 _PAGE_SIZE: Final = 1000

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from strongroom_node.engines.identity.engine import NAME_BYTES_MAX, is_printable_name
 from strongroom_node.identity.scim import SCIMClient
-from strongroom_node.sdk.internal._scim import SCIMConflict, SCIMInvalid
+from strongroom_node.sdk.internal.scim import SCIMConflict, SCIMInvalid
 
 Document = dict[str, Any]
 """A resource or message as JSON."""

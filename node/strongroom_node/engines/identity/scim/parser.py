@@ -19,7 +19,7 @@ from strongroom_node.engines.identity.scim import messages
 from strongroom_node.engines.identity.scim.messages import Change, Document, get_attribute
 from strongroom_node.engines.identity.scim.schemas import MODELS, POLICY, EnterpriseUser, build_discovery_documents
 from strongroom_node.identity.scim import Kind
-from strongroom_node.sdk.internal._scim import SCIMInvalid
+from strongroom_node.sdk.internal.scim import SCIMInvalid
 
 __all__ = ["build_discovery_documents"]
 

@@ -10,7 +10,7 @@ from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.policy.acl_cache import PolicyLimitExceeded
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
 from strongroom_node.sdk.errors import PolicyDenied
-from strongroom_node.sdk.internal._scim import BASE_PATH
+from strongroom_node.sdk.internal.scim import BASE_PATH
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 

@@ -20,7 +20,7 @@ from strongroom_node.identity.groups import RecordReader
 from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, Unavailable
-from strongroom_node.sdk.internal._scim import MEDIA_TYPE, SCIMConflict, SCIMInvalid, SCIMWrite
+from strongroom_node.sdk.internal.scim import MEDIA_TYPE, SCIMConflict, SCIMInvalid, SCIMWrite
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.transaction import Transaction

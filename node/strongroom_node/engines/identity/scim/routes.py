@@ -9,8 +9,8 @@ from strongroom_node.engines.identity.scim.documents import build_location
 from strongroom_node.identity.scim import Kind
 from strongroom_node.sdk.errors import CodedError, NotFound
 from strongroom_node.sdk.fields import Field, Int, Text
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
-from strongroom_node.sdk.names._equivalents import Equivalent, Reach, declare_alias
+from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
+from strongroom_node.sdk.names.equivalents import Equivalent, Reach, declare_alias
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

@@ -19,8 +19,8 @@ from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.fields import Int, Map, Name, StringList, Text
-from strongroom_node.sdk.internal._previous_alias import JWT_MOUNT_TYPES
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.internal.previous_alias import JWT_MOUNT_TYPES
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_rfc3339
 from strongroom_node.sdk.path import Path

@@ -9,7 +9,7 @@ from strongroom_node.identity import entities, groups, keys, offboarding, scim, 
 from strongroom_node.identity.keys import lowercase_name
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.scim import SCIMClient, SCIMResource
-from strongroom_node.sdk.internal._scim import SCIMInvalid
+from strongroom_node.sdk.internal.scim import SCIMInvalid
 from strongroom_storage.transaction import Transaction
 
 

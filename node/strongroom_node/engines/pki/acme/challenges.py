@@ -20,7 +20,7 @@ from strongroom_node.engines.pki.acme.records import Config, Identifier
 from strongroom_node.engines.pki.acme.targets import is_allowed_validation_target
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
-from strongroom_node.sdk.names._hosts import HOST_CHARACTERS_MAX, parse_ip_address
+from strongroom_node.sdk.names.hosts import HOST_CHARACTERS_MAX, parse_ip_address
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.parsing.encoding import encode_base64url
 

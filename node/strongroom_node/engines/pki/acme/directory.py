@@ -26,7 +26,7 @@ from strongroom_node.engines.pki.acme.service import (
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, StringList, Text
-from strongroom_node.sdk.names._hosts import canonicalize_ip_address
+from strongroom_node.sdk.names.hosts import canonicalize_ip_address
 from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import apply_request_fields

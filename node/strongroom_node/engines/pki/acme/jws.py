@@ -9,7 +9,7 @@ from joserfc.jwk import Key, OctKey, RSAKey, import_key
 from joserfc.jws import JWSRegistry
 
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
-from strongroom_node.sdk.crypto._x509 import RSA_EXPONENT_BITS_MAX
+from strongroom_node.sdk.crypto.x509 import RSA_EXPONENT_BITS_MAX
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 

@@ -10,7 +10,7 @@ from strongroom_node.engines.pki.acme.records import ACCOUNTS, ORDERS, ACMEAccou
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.revocation import find_stored_certificate
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.crypto._x509 import format_serial
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path

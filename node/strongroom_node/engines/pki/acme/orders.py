@@ -46,7 +46,7 @@ from strongroom_node.engines.pki.x509.validity import (
 )
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, RequestError
-from strongroom_node.sdk.names._hosts import canonicalize_ip_address, is_hostname
+from strongroom_node.sdk.names.hosts import canonicalize_ip_address, is_hostname
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.crypto.entropy import random_base62, random_bytes

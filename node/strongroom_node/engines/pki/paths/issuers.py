@@ -37,7 +37,7 @@ from strongroom_node.engines.pki.url_templates import URL_LIST_NAMES
 from strongroom_node.engines.pki.x509.algorithms import ALGORITHMS, RSASignatureOptions, select_algorithm
 from strongroom_node.engines.pki.x509.keypair import get_key_spec
 from strongroom_node.engines.pki.x509.validity import LEAF_NOT_AFTER_BEHAVIORS, format_timestamp
-from strongroom_node.sdk.crypto._x509 import format_serial
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, StringList, Text
 from strongroom_node.sdk.path import Path

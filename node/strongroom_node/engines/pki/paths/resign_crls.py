@@ -20,8 +20,8 @@ from strongroom_node.engines.pki.x509.der import encode_signed, get_member, repl
 from strongroom_node.engines.pki.x509.serials import parse_serial
 from strongroom_node.engines.pki.x509.signer import to_datetime
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
-from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, encode_pem, parse_pem_blocks
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Field, Int, StringList, Text
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration

@@ -36,8 +36,8 @@ from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, pars
 from strongroom_node.engines.pki.x509.der import DERInvalid
 from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text

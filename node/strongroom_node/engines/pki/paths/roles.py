@@ -27,8 +27,8 @@ from strongroom_node.engines.pki.x509.validity import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
-from strongroom_node.sdk.internal._field_aliases import ConditionalAlias
-from strongroom_node.sdk.names._hosts import NameInvalid
+from strongroom_node.sdk.internal.field_aliases import ConditionalAlias
+from strongroom_node.sdk.names.hosts import NameInvalid
 from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.sdk.records import RecordCheck, apply_request_fields
 from strongroom_node.sdk.request import Operation, Request

@@ -13,11 +13,11 @@ from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.serials import MINUTE_PREFIX_DIGITS, format_serial_key, parse_serial
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.crypto._x509 import format_serial
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
-from strongroom_node.sdk.names._hosts import is_hostname, parse_ip_address
+from strongroom_node.sdk.names.equivalents import Equivalent
+from strongroom_node.sdk.names.hosts import is_hostname, parse_ip_address
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing

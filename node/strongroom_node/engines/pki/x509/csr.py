@@ -24,7 +24,7 @@ from strongroom_node.engines.pki.x509.verification import (
     parse_signed_data,
     verify_signature,
 )
-from strongroom_node.sdk.crypto._x509 import RSA_EXPONENT_BITS_MAX
+from strongroom_node.sdk.crypto.x509 import RSA_EXPONENT_BITS_MAX
 from strongroom_node.sdk.errors import BadRequest
 
 CSR_BYTES_MAX: Final = 64 << 10

@@ -23,7 +23,7 @@ from strongroom_node.engines.pki.x509.extensions import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList
-from strongroom_node.sdk.names._hosts import is_mailbox, parse_ip_address
+from strongroom_node.sdk.names.hosts import is_mailbox, parse_ip_address
 
 SUBTREES_MAX: Final = 1000
 """Maximum total number of items in a request's `permitted_*` and `excluded_*` fields."""

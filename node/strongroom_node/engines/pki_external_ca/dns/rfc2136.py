@@ -23,7 +23,7 @@ from dns.rdatatype import RdataType
 
 from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed, Obstacle, ProviderConfig
 from strongroom_node.engines.pki_external_ca.records import TXTRecord
-from strongroom_node.sdk.names._hosts import parse_ip_address
+from strongroom_node.sdk.names.hosts import parse_ip_address
 from strongroom_node.sdk.system import SystemView
 
 TSIG_ALGORITHMS: Final = ("hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha224", "hmac-sha1")

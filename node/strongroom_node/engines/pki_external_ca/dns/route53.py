@@ -15,7 +15,6 @@ from xml.etree import ElementTree as ET
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed, Obstacle, ProviderConfig
 from strongroom_node.engines.pki_external_ca.records import TXTRecord
-from strongroom_node.sdk.cloud.aws._route53 import call_route53
 from strongroom_node.sdk.cloud.aws.client import (
     AWS,
     AWSErrorResponse,
@@ -24,6 +23,7 @@ from strongroom_node.sdk.cloud.aws.client import (
     parse_temporary_credentials,
     resolve_endpoint,
 )
+from strongroom_node.sdk.cloud.aws.route53 import call_route53
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.system import SystemView
 

@@ -15,13 +15,13 @@ from strongroom_node.engines.pki_external_ca.records import (
     KeyVersion,
     StagedKey,
 )
-from strongroom_node.sdk.acme import _keys as keys
-from strongroom_node.sdk.acme._client import ACMEClient, check_directory_url
-from strongroom_node.sdk.acme._errors import ACMEError, ACMERejected
-from strongroom_node.sdk.acme._resources import URL_CHARACTERS_MAX
+from strongroom_node.sdk.acme import keys
+from strongroom_node.sdk.acme.client import ACMEClient, check_directory_url
+from strongroom_node.sdk.acme.errors import ACMEError, ACMERejected
+from strongroom_node.sdk.acme.resources import URL_CHARACTERS_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Map, StringList, Text
-from strongroom_node.sdk.names._hosts import is_mailbox
+from strongroom_node.sdk.names.hosts import is_mailbox
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request

@@ -23,12 +23,12 @@ from strongroom_node.engines.pki_external_ca.records import (
     Status,
     build_series_key,
 )
-from strongroom_node.sdk.acme._errors import ACMERejected
-from strongroom_node.sdk.acme._keys import decode_key, get_key_type
+from strongroom_node.sdk.acme.errors import ACMERejected
+from strongroom_node.sdk.acme.keys import decode_key, get_key_type
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Exposure, Path

@@ -10,7 +10,7 @@ from strongroom_node.engines.pki_external_ca.paths.orders import STATUS_FIELDS, 
 from strongroom_node.engines.pki_external_ca.records import ORDERS, Order
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request

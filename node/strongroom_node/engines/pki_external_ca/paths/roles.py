@@ -9,7 +9,7 @@ from strongroom_node.engines.pki_external_ca import order_store
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine
 from strongroom_node.engines.pki_external_ca.names import DOMAIN_OPTIONS
 from strongroom_node.engines.pki_external_ca.records import ACCOUNTS, CHALLENGE_TYPES, DNS_01, OPEN_INDEX, ROLES, Role
-from strongroom_node.sdk.acme._keys import KEY_TYPES
+from strongroom_node.sdk.acme.keys import KEY_TYPES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, StringList, Text
 from strongroom_node.sdk.names.validation import is_name

@@ -12,8 +12,6 @@ from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.ha.join.clouds.machines import Machine, MachineListing, ScalingGroup
 from strongroom_node.ha.join.clouds.queries import AWSQuery
 from strongroom_node.sdk import web
-from strongroom_node.sdk.cloud.aws._host import HostKeys
-from strongroom_node.sdk.cloud.aws._host_region import fetch_host_region
 from strongroom_node.sdk.cloud.aws.client import (
     AWS,
     DEFAULT_RETRIES,
@@ -22,6 +20,8 @@ from strongroom_node.sdk.cloud.aws.client import (
     check_endpoint,
     resolve_endpoint,
 )
+from strongroom_node.sdk.cloud.aws.host import HostKeys
+from strongroom_node.sdk.cloud.aws.host_region import fetch_host_region
 from strongroom_node.sdk.errors import UpstreamFailed
 
 PAGE_SIZE: Final = 50

@@ -8,8 +8,8 @@ import structlog
 
 from strongroom_node.ha.join.clouds.machines import Machine, MachineListing, ScalingGroup
 from strongroom_node.ha.join.clouds.queries import AzureQuery
-from strongroom_node.sdk.cloud._environment import read_variable
 from strongroom_node.sdk.cloud.azure.client import AzureClient, AzureCredentials, create_rest_client, find_environment
+from strongroom_node.sdk.cloud.environment import read_variable
 from strongroom_node.sdk.errors import BadRequest
 
 _log = structlog.get_logger("core.ha")

@@ -10,7 +10,7 @@ import msgspec
 from strongroom_node.ha.join.clouds.machines import Machine, MachineListing, ScalingGroup
 from strongroom_node.ha.join.clouds.queries import GCEQuery
 from strongroom_node.sdk import web
-from strongroom_node.sdk.cloud._environment import read_variable
+from strongroom_node.sdk.cloud.environment import read_variable
 from strongroom_node.sdk.cloud.gcp.client import (
     KEY_FILE_CHARACTERS_MAX,
     GCPClient,

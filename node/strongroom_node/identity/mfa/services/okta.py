@@ -17,8 +17,8 @@ from strongroom_node.identity.mfa.services.service import (
     get_nested,
     require_success,
 )
-from strongroom_node.sdk.web._segments import quote_segment
 from strongroom_node.sdk.web.response import WebDisconnected
+from strongroom_node.sdk.web.segments import quote_segment
 
 _POLL_INTERVAL_SECONDS: Final = 1.0
 _NOT_FOUND: Final = 404

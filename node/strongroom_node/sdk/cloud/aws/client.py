@@ -13,15 +13,15 @@ import msgspec
 from strongroom_client.common.aws_signature import AWSKeys, sign_request
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.sdk import web
-from strongroom_node.sdk.cloud.aws._codes import OUTAGE_CODES
-from strongroom_node.sdk.cloud.aws._session import create_session, resolve_keys
+from strongroom_node.sdk.cloud.aws.codes import OUTAGE_CODES
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
+from strongroom_node.sdk.cloud.aws.session import create_session, resolve_keys
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.system import SystemView
-from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
+from strongroom_node.sdk.web.status import is_outage_status, is_throttling_status
 
 _IDEMPOTENT_PREFIXES: Final = ("Get", "List", "Describe", "AssumeRole", "Encrypt", "Decrypt", "Sign")
 """The prefixes of the actions that change nothing in the account."""

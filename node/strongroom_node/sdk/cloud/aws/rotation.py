@@ -20,7 +20,7 @@ from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.rotation.root import RootKey, RootRotation
-from strongroom_node.sdk.web._engine import WebEngine
+from strongroom_node.sdk.web.engine import WebEngine
 from strongroom_storage.transaction import Transaction
 
 KEYS_MAX: Final = 2

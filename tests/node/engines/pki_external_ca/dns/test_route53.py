@@ -9,8 +9,8 @@ from support.fakes.public_ca.route53 import FakeRoute53
 from support.fakes.public_ca.zone import ZONE
 from support.servers.moto import running_moto
 
-from strongroom_node.sdk.acme._keys import compute_dns_value
-from strongroom_node.sdk.cloud.aws._route53 import call_route53, resolve_route53_endpoint
+from strongroom_node.sdk.acme.keys import compute_dns_value
+from strongroom_node.sdk.cloud.aws.route53 import call_route53, resolve_route53_endpoint
 
 PATH = "config/dns/aws-route53/aws"
 RECORD = f"_acme-challenge.{NAME}."

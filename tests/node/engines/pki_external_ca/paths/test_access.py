@@ -17,7 +17,7 @@ from support.samples.certificates import subject
 
 from strongroom_node.engines.pki_external_ca import ENGINE, names
 from strongroom_node.engines.pki_external_ca.paths import orders
-from strongroom_node.sdk.acme._keys import generate_key
+from strongroom_node.sdk.acme.keys import generate_key
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
 from strongroom_node.sdk.path import Exposure

@@ -10,8 +10,8 @@ from strongroom_node.engines.pki_external_ca import engine
 from strongroom_node.engines.pki_external_ca.engine import STAGED_KEY_TTL_SECONDS
 from strongroom_node.engines.pki_external_ca.paths import accounts
 from strongroom_node.engines.pki_external_ca.records import STAGED_KEYS
-from strongroom_node.sdk.acme._client import ACMEClient
-from strongroom_node.sdk.acme._keys import AccountKey, generate_key
+from strongroom_node.sdk.acme.client import ACMEClient
+from strongroom_node.sdk.acme.keys import AccountKey, generate_key
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 

@@ -17,7 +17,7 @@ from strongroom_node.handback.context import HandbackMount
 from strongroom_node.handback.converters.engines.pki.issuers import ReturnedIssuers
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.layout import Layout
-from strongroom_node.sdk.crypto._x509 import format_serial
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.takeover.errors import Obsolete
 
 _PLACEHOLDER_NAME: Final = x509.Name.from_rfc4514_string("CN=placeholder for a revoked certificate")

@@ -20,7 +20,7 @@ from strongroom_node.handback.converters.engines.pki.issuers import ReturnedIssu
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
-from strongroom_node.sdk.crypto._x509 import format_serial
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_storage.crypto.entropy import random_uuid
 
 _MANIFEST: Final = Layout(

@@ -19,8 +19,8 @@ from strongroom_node.handback.context import HandbackMount
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
-from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import encode_pem
+from strongroom_node.sdk.crypto.x509 import format_serial
 from strongroom_node.takeover.converters.engines.pki.issuers import (
     LEAF_BEHAVIORS,
     MIGRATION_LOG,

@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from strongroom_node.sdk.internal._recipients import Protection, Recipient
-from strongroom_node.sdk.internal._unused_certificates import reject_certificates_without_tls
+from strongroom_node.sdk.internal.recipients import Protection, Recipient
+from strongroom_node.sdk.internal.unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.ldap.settings import Settings
 
 

@@ -8,7 +8,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 
-from strongroom_node.sdk.acme._errors import ACMEError, ProblemDocument
+from strongroom_node.sdk.acme.errors import ACMEError, ProblemDocument
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, read_certificates
 from strongroom_node.sdk.crypto.keys import load_subject_key
 

@@ -7,8 +7,8 @@ import re
 from typing import Any, Final
 
 from strongroom_node.sdk.fields import Field, StringList, Text
-from strongroom_node.sdk.internal._converted_fields import ConvertedField
-from strongroom_node.sdk.internal._field_aliases import ConditionalAlias
+from strongroom_node.sdk.internal.converted_fields import ConvertedField
+from strongroom_node.sdk.internal.field_aliases import ConditionalAlias
 
 _COMMA_AFTER_OBJECT: Final = re.compile(r"\}\s*+,")
 

@@ -6,8 +6,8 @@ import re
 from typing import Any
 
 from strongroom_client.common.aws_signature import AWSKeys
-from strongroom_node.sdk.cloud._environment import read_variable
 from strongroom_node.sdk.cloud.aws.partitions import REGION
+from strongroom_node.sdk.cloud.environment import read_variable
 from strongroom_node.sdk.errors import UpstreamFailed
 
 
@@ -26,7 +26,7 @@ def create_session(*, region: str = "", profile: str = "", credentials_file: str
         from aiobotocore.config import AioConfig  # noqa: PLC0415 - slow to import
         from aiobotocore.session import AioSession  # noqa: PLC0415
 
-        from strongroom_node.sdk.cloud.aws._transport import SDKTransport  # noqa: PLC0415
+        from strongroom_node.sdk.cloud.aws.transport import SDKTransport  # noqa: PLC0415
     except ModuleNotFoundError:  # only Linux has it by default
         raise UpstreamFailed('the AWS SDK is missing: install the optional dependency group "awskms"') from None
     logging.getLogger("aiobotocore.credentials").setLevel(logging.ERROR)  # its warnings quote providers' responses

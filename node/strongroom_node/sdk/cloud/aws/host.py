@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from strongroom_client.common.aws_signature import AWSKeys
-from strongroom_node.sdk.cloud._environment import read_variable
-from strongroom_node.sdk.cloud.aws._session import create_session, resolve_keys
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host
+from strongroom_node.sdk.cloud.aws.session import create_session, resolve_keys
+from strongroom_node.sdk.cloud.environment import read_variable
 from strongroom_node.sdk.errors import UpstreamFailed
 
 

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 from strongroom_node.sdk.cloud.aws.client import build_endpoint_url
 from strongroom_node.sdk.cloud.aws.partitions import REGION, find_region_partition
-from strongroom_node.sdk.internal._recipients import Recipient, require_sudo_for_new_recipients
+from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
 from strongroom_node.sdk.request import Request
 
 _SERVICE_URL: Final = re.compile(

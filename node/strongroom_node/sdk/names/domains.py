@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from strongroom_node.sdk.memo import memoize
-from strongroom_node.sdk.names._hosts import HOST_CHARACTERS_MAX, ParsedName
+from strongroom_node.sdk.names.hosts import HOST_CHARACTERS_MAX, ParsedName
 from strongroom_node.sdk.parsing.globs import GlobIndex
 
 

@@ -7,9 +7,9 @@ from typing import Final
 import msgspec
 
 from strongroom_node.sdk import web
-from strongroom_node.sdk.cloud._environment import is_variable_true, read_variable
-from strongroom_node.sdk.cloud.aws._session import find_metadata_endpoint
 from strongroom_node.sdk.cloud.aws.partitions import REGION
+from strongroom_node.sdk.cloud.aws.session import find_metadata_endpoint
+from strongroom_node.sdk.cloud.environment import is_variable_true, read_variable
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 

@@ -18,9 +18,9 @@ import msgspec
 
 from strongroom_client.common.urls import is_https
 from strongroom_node.sdk import web
-from strongroom_node.sdk.acme._errors import ACMERejected, ACMEUnavailable, build_error, read_date, read_retry_after
-from strongroom_node.sdk.acme._keys import AccountKey, ExternalAccountBinding
-from strongroom_node.sdk.acme._resources import (
+from strongroom_node.sdk.acme.errors import ACMERejected, ACMEUnavailable, build_error, read_date, read_retry_after
+from strongroom_node.sdk.acme.keys import AccountKey, ExternalAccountBinding
+from strongroom_node.sdk.acme.resources import (
     URL_CHARACTERS_MAX,
     ACMEAccount,
     ACMEAuthorization,

@@ -16,9 +16,9 @@ from cryptography.x509.oid import NameOID
 from joserfc.jwk import ECKey, Key, OctKey, RSAKey
 from joserfc.jws import JWSRegistry
 
-from strongroom_node.sdk.crypto._x509 import COMMON_NAME_CHARACTERS_MAX
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, encode_der, parse_pem_blocks
 from strongroom_node.sdk.crypto.keys import load_private_key, validate_private_key
+from strongroom_node.sdk.crypto.x509 import COMMON_NAME_CHARACTERS_MAX
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey

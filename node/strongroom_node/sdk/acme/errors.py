@@ -9,8 +9,8 @@ import msgspec
 
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status, parse_retry_after
 from strongroom_node.sdk.web.response import WebResponse
+from strongroom_node.sdk.web.status import is_outage_status, is_throttling_status, parse_retry_after
 
 DETAIL_CHARACTERS_MAX: Final = 600
 """Limit on a CA's text in an error. Let's Encrypt's longest details, with a link, have about 400."""
