@@ -42,7 +42,8 @@ INSTALL = """async () => {
       return {
         shown: pickWritable(data, this.edit.fields),
         asked: this.edit.unreadable.map(({ name }) => name),
-        recreation: endpoint.canDelete && isRestorable(endpoint, data, related) && pickWritable(data, endpoint.fields),
+        recreation:
+          endpoint.canDelete && isRestorable(endpoint, data, related, mount) && pickWritable(data, endpoint.fields),
       };
     },
     save(changes) { return buildRequest(this.edit, changes); },

@@ -147,7 +147,7 @@ export async function openRecord(page) {
 }
 
 /** Return whether writing `data` back restores a record: it has no secret, generated value or dependent record. */
-export function isRestorable(endpoint, data, related) {
+export function isRestorable(endpoint, data, related, mountPath) {
 	const inputs = [
 		...endpoint.fields,
 		...endpoint.parameters,
@@ -155,6 +155,7 @@ export function isRestorable(endpoint, data, related) {
 	];
 	return (
 		endpoint.isSetting &&
+		!describeEndedAccess(endpoint, mountPath) &&
 		!isEmpty(data) &&
 		!listSecrets(endpoint.responseFields).length &&
 		!related.some(({ isBelow }) => isBelow) &&
@@ -166,16 +167,16 @@ export function isRestorable(endpoint, data, related) {
 }
 
 /** Return what the deletion of an auth method's user or role ends, which no undo brings back; "" for other records. */
-function describeEndedAccess({ template }, mount) {
-	const kind = mount.path.startsWith("auth/") && template.match(/\/(users|roles?|certs)\/\{\w+\}$/)?.[1];
+function describeEndedAccess({ template }, mountPath) {
+	const kind = mountPath.startsWith("auth/") && template.match(/\/(users|roles?|certs)\/\{\w+\}$/)?.[1];
 	if (kind === "users") return " The user's tokens and leased secrets are revoked.";
 	return kind ? " Its tokens stop working, and their leased secrets run to their expiry." : "";
 }
 
 async function confirmDeletion({ endpoint, values, mount }, { path, name, data, canCreate, related }) {
 	const parent = endpoint.list ? `${fillTemplate(endpoint.list.template, values)}/` : mount.path;
-	const effect = describeEndedAccess(endpoint, mount);
-	const isReversible = !effect && canCreate && isRestorable(endpoint, data, related);
+	const effect = describeEndedAccess(endpoint, mount.path);
+	const isReversible = canCreate && isRestorable(endpoint, data, related, mount.path);
 	async function run() {
 		if (!isReversible) return remove(path).then(({ warnings }) => announceResult(`Deleted ${name}.`, warnings));
 		const readValues = async () => pickWritable(await readRecord(endpoint, path), endpoint.fields);
