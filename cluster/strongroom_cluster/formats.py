@@ -15,6 +15,10 @@ OLDEST_FORMAT: Final = 1
 # The latest format that this version reads. Increment it once per release, with the first change that may be used only
 # when all members can read it.
 LATEST_FORMAT: Final = 8
+# The only release that a running cluster mixes with and rolls back to, and its latest format. No cluster of this
+# version writes in a lower one, so a check for that format or a lower one is always true.
+PREVIOUS_RELEASE: Final = "0.9.0"
+PREVIOUS_FORMAT: Final = 8
 # The lowest value of `max_storage_format`: the format of the last release without that setting.
 FORMAT_LIMIT_MIN: Final = 5
 # The first release that reads each format, unless that is this version. A cluster can roll back to it.
