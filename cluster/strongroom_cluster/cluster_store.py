@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Protocol
 
 from strongroom_cluster.disks.watch import DiskWatch
-from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardRejected
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.health.conditions import ConditionMonitor
@@ -45,7 +44,6 @@ class ClusterStore(ABC):
     def __init__(self, files: StoreFiles) -> None:
         self._files = files
         self.backend = files.backend
-        self.format_limit = LATEST_FORMAT
         self.on_replaced = files.live_store.on_replaced  # a listener must seal the barrier if its keys no longer work
         # Lets a standby find the writes of a request that it forwarded in the log.
         self.traces = files.live_store.machine.traces
@@ -87,10 +85,6 @@ class ClusterStore(ABC):
     def set_isolated(self, *, is_isolated: bool) -> None:
         """Start or stop ignoring the other nodes, to simulate a network partition in a failover drill."""
         self.peer_connections.set_isolated(is_isolated=is_isolated)
-
-    def set_format_limit(self, limit: int) -> None:
-        """Set the latest storage format that this node lets its cluster use, which a new cluster starts with."""
-        self.format_limit = limit
 
     async def forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
         """Forward a request to the active node.

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, PREVIOUS_FORMAT
 from strongroom_storage import codec
 from strongroom_storage.errors import CodecInvalid
 
@@ -19,10 +19,10 @@ MEMBERS_KEY: Final = b"\x00members"
 
 MEMBERS_MAX: Final = 64
 NAME_CHARACTERS_MAX: Final = 253  # a node ID is a DNS name in a certificate
-# The versions of a configuration's encoding.
+# The versions of a configuration's encoding. Only the last is written; the others have the first release's format.
 _VERSION_BASE: Final = 1
 _VERSION_WITH_GENERATION: Final = 2  # adds the generation
-_VERSION_WITH_COMMON_FORMAT: Final = 3  # adds the format that all members read, if newer than the first release's
+_VERSION_WITH_COMMON_FORMAT: Final = 3  # adds the format that all members read
 
 
 class MembersInvalid(ClusterError):
@@ -45,7 +45,7 @@ class Members:
     voters: Mapping[str, str] = field(default_factory=dict)
     learners: Mapping[str, str] = field(default_factory=dict)
     generation: int = 0
-    format: int = OLDEST_FORMAT
+    format: int = PREVIOUS_FORMAT
 
     def __post_init__(self) -> None:
         """Raise MembersInvalid for duplicate or invalid node IDs, or too many members."""
@@ -114,24 +114,10 @@ def require_single_change(old: Members, new: Members) -> None:
         raise MembershipChangeRejected("the cluster configuration was changed concurrently")
 
 
-def find_common_format(members: Members, local_node: str, peer_formats: Mapping[str, int]) -> int:
-    """Return the latest format that all members are known to read. The local node reads `LATEST_FORMAT`.
-
-    `peer_formats` maps each connected peer to the latest format that it can read. A disconnected member may reconnect
-    with an older version, so it is assumed to read nothing newer than `members.format`.
-    """
-    peers = members.addresses.keys() - {local_node}
-    return max(members.format, min((peer_formats.get(peer, OLDEST_FORMAT) for peer in peers), default=LATEST_FORMAT))
-
-
 def encode_members(members: Members) -> bytes:
     """Encode a configuration for the log. Equal configurations produce equal bytes."""
     nodes = [_to_sorted_pairs(members.voters), _to_sorted_pairs(members.learners)]
-    if members.format > OLDEST_FORMAT:
-        return codec.pack([_VERSION_WITH_COMMON_FORMAT, *nodes, members.generation, members.format])
-    if members.generation:
-        return codec.pack([_VERSION_WITH_GENERATION, *nodes, members.generation])
-    return codec.pack([_VERSION_BASE, *nodes])
+    return codec.pack([_VERSION_WITH_COMMON_FORMAT, *nodes, members.generation, members.format])
 
 
 def decode_stored_members(stored: bytes | None) -> Members:
@@ -149,11 +135,11 @@ def decode_members(data: bytes) -> Members:
         case [version, list(voters), list(learners)] if (
             version == _VERSION_BASE and _are_pairs(voters) and _are_pairs(learners)
         ):
-            return Members(dict(voters), dict(learners))
+            return Members(dict(voters), dict(learners), format=OLDEST_FORMAT)
         case [version, list(voters), list(learners), int(generation)] if (
             version == _VERSION_WITH_GENERATION and _are_pairs(voters) and _are_pairs(learners) and generation > 0
         ):
-            return Members(dict(voters), dict(learners), generation)
+            return Members(dict(voters), dict(learners), generation, OLDEST_FORMAT)
         case [version, list(voters), list(learners), int(generation), int(common_format)] if (
             version == _VERSION_WITH_COMMON_FORMAT
             and _are_pairs(voters)

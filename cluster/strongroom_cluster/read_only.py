@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
@@ -161,11 +160,6 @@ class ReadOnlyStore:
         self.backend = LMDBBackend(directory, read_only=True)
         self.log = ReadOnlyLog(self.backend, request_writer_generation, get_single_node_store_generation)
         self.barrier = Barrier(self.backend, GroupCommit(self.log), clock)
-        self.format_limit = LATEST_FORMAT
-
-    def set_format_limit(self, limit: int) -> None:
-        """Record the limit, which only the process that writes the store enforces."""
-        self.format_limit = limit
 
     @property
     def applied_index(self) -> int:

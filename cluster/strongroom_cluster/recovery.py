@@ -23,14 +23,7 @@ from strongroom_storage.errors import StoreCorrupt, StoreLocked
 from strongroom_storage.files import is_file_at, replace_file, sync_directory
 
 FORMAT: Final = 1
-IMPORTED_FORMAT: Final = 2
-"""The format of a directory that a takeover or migration has filled. Its layout is the same.
-
-The imported state may be on hold: it must change no external system until it is activated. Releases that read only
-format 1 would ignore the hold, and revoke and rotate credentials.
-
-Above `FORMAT_LIMIT_MIN`, the number is the storage format of a standalone node, which has no configuration to hold it.
-"""
+"""The number in a new marker. A standalone node, a database's copy and an import raise it to their storage format."""
 
 IMPORT_DIRECTORY: Final = "unfinished-import"
 """The directory in which a migration or takeover builds a store. It is deleted after the state marker is written."""

@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 
 from strongroom_cluster.archive.layout import is_archived
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX
-from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.recovery import IMPORT_DIRECTORY, IMPORTED_FORMAT, StoreDirectory, has_unfinished_import
+from strongroom_cluster.recovery import IMPORT_DIRECTORY, StoreDirectory, has_unfinished_import
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_cluster.unused_directory import UNUSED_NAMES, has_state, mark_as_unfinished_import
 from strongroom_storage.backend import Change
@@ -56,7 +56,7 @@ def open_state(backend: LMDBBackend, storage_format: int = LATEST_FORMAT) -> Ite
     index, term = _APPLIED_POSITION.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED_POSITION.size))
     read_view = backend.open_read_view()
     try:
-        yield ExportedState(read_view, index, term, max(storage_format, FORMAT_LIMIT_MIN))
+        yield ExportedState(read_view, index, term, max(storage_format, PREVIOUS_FORMAT))
     finally:
         read_view.close()
 
@@ -76,7 +76,7 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
         try:
             _delete_unfinished_import(path)
             _write_files(path, state, local_records)
-            directory.format = state.format if state.format > FORMAT_LIMIT_MIN else IMPORTED_FORMAT
+            directory.format = state.format
             directory.has_digests = True
             directory.write_state_marker(is_clean=True)
         except BaseException:

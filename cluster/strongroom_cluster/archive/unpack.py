@@ -129,7 +129,7 @@ def unpack_archive(
     if contents.format > context.format:
         raise ArchiveInvalid(
             f"the cluster's storage format {context.format} is too old for this snapshot, which has format"
-            f" {contents.format}: remove the nodes' max_storage_format and upgrade all of them first"
+            f" {contents.format}: run `strongroom operator finalize-upgrade` first"
         )
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
     if not is_forced:

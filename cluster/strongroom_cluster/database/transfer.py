@@ -10,7 +10,6 @@ from typing import Final
 
 from strongroom_cluster.database.decision import LEASE_SECONDS
 from strongroom_cluster.database.store import STAGED_DIRECTORY, DatabaseSettings, DatabaseStore, open_database_store
-from strongroom_cluster.formats import FORMAT_LIMIT_MIN
 from strongroom_cluster.health.quarantine import MARKER_FILE
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.transfer import ExportedState, TransferRejected, open_state
@@ -20,7 +19,6 @@ from strongroom_storage.backends.lmdb_verify import verify_file
 LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
 """How long to wait for leadership. It outlasts the lease of a node that crashed without stepping down."""
 
-_RETRY_INTERVAL_SECONDS: Final = 0.05
 _IN_USE_MESSAGE: Final = "the tables are in use: drop them, or choose other names with `table`"
 
 
@@ -29,23 +27,9 @@ async def import_state_into_database(settings: DatabaseSettings, state: Exported
     async with hold_leadership(settings) as store:
         if not store.is_empty or state.log_index <= store.applied_index:
             raise TransferRejected(_IN_USE_MESSAGE)
-        await _upgrade_format(store, settings.node_id, state.format)  # an older version may misread the state
-        await store.import_state(state.records(), state.log_index, state.term)
-
-
-async def _upgrade_format(store: DatabaseStore, node_id: str, number: int) -> None:
-    """Raise the tables' format. Raises TransferRejected.
-
-    The upgrade is retried, because the database may still list a session that has just closed.
-    """
-    deadline = asyncio.get_running_loop().time() + LEADERSHIP_TIMEOUT_SECONDS
-    while True:
-        await store.log.upgrade_format([node_id], number)
-        if store.barrier.is_format_readable(number):
-            return
-        if asyncio.get_running_loop().time() > deadline:
+        if not await store.raise_format(state.format):  # an older version may misread the state
             raise TransferRejected("a node of an older version is connected to this database: stop it first")
-        await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
+        await store.import_state(state.records(), state.log_index, state.term)
 
 
 async def require_empty_database(settings: DatabaseSettings) -> None:
@@ -93,9 +77,8 @@ async def hold_leadership(settings: DatabaseSettings) -> AsyncIterator[DatabaseS
     """Yield a store that holds leadership, with a temporary local copy. Raises StorageError."""
     with TemporaryDirectory(prefix="strongroom-") as directory:
         store = open_database_store(Path(directory), settings)
-        store.set_format_limit(FORMAT_LIMIT_MIN)  # for new tables; an import raises it to the format of its state
         try:
-            await store.start()
+            await store.start(keeps_format=True)
             store.log.start_campaigning()
             deadline = asyncio.get_running_loop().time() + LEADERSHIP_TIMEOUT_SECONDS
             while not store.log.is_active:

@@ -4,8 +4,8 @@ from dataclasses import replace
 from typing import Final
 
 from strongroom_cluster.autopilot import PeerStatus
-from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.membership import Members, decode_stored_members, find_common_format
+from strongroom_cluster.formats import PREVIOUS_FORMAT
+from strongroom_cluster.membership import Members, decode_stored_members
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import is_space_lacking
@@ -33,8 +33,7 @@ class ClusterConfiguration:
         self.progress: dict[str, FollowerProgress] = {}
         self.connected: dict[str, int] = {}
         self.durable_indexes: dict[str, int] = {}  # the last committed entry that each peer is known to have on disk
-        self.format_limit = LATEST_FORMAT  # the latest format that this node's settings allow
-        self.peer_format_limit = LATEST_FORMAT  # the same for all other members
+        self.format_min = PREVIOUS_FORMAT  # a leader raises a lower format to this one before it accepts a command
         self.lacks_space = False
         self.removed_peers: dict[str, tuple[str, float]] = {}  # address, and deadline to deliver its removal entry
         self.quorum_recovery = context.quorum_recovery
@@ -147,17 +146,19 @@ class ClusterConfiguration:
         return members.voters.keys() != logged.voters.keys() or members.learners.keys() != logged.learners.keys()
 
     def find_members_to_propose(self) -> Members | None:
-        """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
-        if self.members.format >= self.format_limit and self.quorum_recovery is None:
-            return None
-        limit = min(self.format_limit, self.peer_format_limit) if self.progress else self.format_limit
-        common_format = self.members.format
-        if limit > common_format:
-            common_format = min(limit, find_common_format(self.members, self._context.name, self.connected))
-        is_committed = self._context.journal.configuration_index <= self._raft.commit_index
-        if is_committed and (self.is_recovering_quorum or common_format > self.members.format):
-            return replace(self.members, format=common_format)
+        """Return the configuration that the leader should append after a recovery or below `format_min`, if any.
+
+        Absent members do not delay that: this version writes no lower format, and does not connect to older nodes.
+        """
+        is_due = self.is_recovering_quorum or self.members.format < self.format_min
+        if is_due and self._context.journal.configuration_index <= self._raft.commit_index:
+            return replace(self.members, format=max(self.members.format, self.format_min))
         return None
+
+    def list_members_below_format(self, number: int) -> list[str]:
+        """Return the peers that cannot read a format, or are disconnected and so may return with an older version."""
+        peers = self.members.addresses.keys() - {self._context.name}
+        return sorted(peer for peer in peers if self.connected.get(peer, 0) < number)
 
     def on_members_applied(self) -> None:
         """Handle a new configuration in the store, which ends a `peers.json` recovery if it is newer."""

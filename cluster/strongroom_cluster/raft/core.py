@@ -130,6 +130,9 @@ class RaftCore:
     @property
     def may_propose(self) -> bool:
         """Return whether `propose` currently accepts commands."""
+        return self._may_append() and self.configuration.members.format >= self.configuration.format_min
+
+    def _may_append(self) -> bool:
         remains_leader = self.transfer.successor is None and self.failure is None and not self.quarantine.is_active
         return self.raft.is_established_leader and remains_leader and not self.journal.unapplied_restores
 
@@ -170,6 +173,9 @@ class RaftCore:
         require_single_change(self.configuration.members, members)
         if self.name not in members.voters:
             raise ProposalRejected("the leader must transfer leadership before it is removed")
+        return self._append_members(members, on_resolved)
+
+    def _append_members(self, members: Members, on_resolved: ProposalCallback) -> int:
         index = self.entries.append(bytes([KIND_MEMBERS]) + encode_members(members), on_resolved)
         self.configuration.adopt_latest()
         return index
@@ -349,8 +355,8 @@ class RaftCore:
         if has_reads:
             self.leader_replication.complete_confirmed_reads()
         members = self.configuration.find_members_to_propose()
-        if members is not None and self.may_propose and not self.lacks_space:
-            self.change_members(members, lambda _index: None)
+        if members is not None and self._may_append() and not self.lacks_space:
+            self._append_members(members, lambda _index: None)
         if self.transfer.successor is not None:
             self.transfer.send_timeout_now_if_ready(current_time)
 

@@ -181,6 +181,7 @@ _OPERATOR = CommandGroup(
         "change-seal": _create_leaf("change_seal:CHANGE_SEAL", "Moves an unsealed cluster to another seal"),
         "diagnose": _create_leaf("diagnose:DIAGNOSE", "Checks for problems that prevent a server from starting"),
         "drill": _create_leaf("drill:DRILL", "Rehearses a failover or a recovery, and measures it"),
+        "finalize-upgrade": _create_leaf("finalize_upgrade:FINALIZE_UPGRADE", "Raises the format after an upgrade"),
         "generate-root": _create_leaf("generate_root:GENERATE_ROOT", "Generates a new root token"),
         "import": _create_leaf("vault_import:IMPORT", "Copies data and configuration from Vault or OpenBao"),
         "handback": _create_leaf("handback:HANDBACK", "Converts a snapshot into the storage of Vault or OpenBao"),

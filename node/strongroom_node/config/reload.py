@@ -17,7 +17,6 @@ RELOADABLE_SETTINGS: Final = frozenset(
         "introspection_endpoint",
         "log_level",
         "log_requests_level",
-        "max_storage_format",
         "plugin_auto_register",
         "plugins",
         "seals",

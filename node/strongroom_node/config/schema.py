@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
+from strongroom_cluster.formats import PREVIOUS_FORMAT, PREVIOUS_RELEASE
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import values
 from strongroom_node.config.addresses import split_address
@@ -44,8 +44,12 @@ def _parse_log_format(name: str, value: Value) -> str:
 
 def _parse_format_limit(name: str, value: Value) -> int:
     limit = values.read_integer(name, value)
-    if not FORMAT_LIMIT_MIN <= limit <= LATEST_FORMAT:  # a mistyped value must not allow an irreversible upgrade
-        raise HCLError(value.position, f"{name} must be between {FORMAT_LIMIT_MIN} and {LATEST_FORMAT}")
+    if limit < PREVIOUS_FORMAT:
+        raise HCLError(
+            value.position,
+            f"{name} = {limit} cannot be kept, because this version writes storage format {PREVIOUS_FORMAT}. Remove the"
+            f" setting from all nodes, which gives up a rollback to releases before {PREVIOUS_RELEASE}",
+        )
     return limit
 
 
@@ -120,8 +124,6 @@ class ServerConfig:
     enable_multiseal: bool = setting(values.read_boolean, default=False)
     """Allow up to five enabled seals, of which any one unseals."""
     max_storage_format: int | None = setting(_parse_format_limit, None)
-    """Do not raise the cluster's storage format above this number. With 7, nodes can be rolled back to 0.8.0 or 0.7.0,
-    with 6 to 0.6.0, and with 5 to 0.5.0. SIGHUP reloads it."""
     disable_sealwrap: bool = setting(values.read_boolean, default=False)
     disable_indexing: bool = setting(values.read_boolean, default=False)
     disable_performance_standby: bool = setting(values.read_boolean, default=False)
@@ -200,11 +202,6 @@ class ServerConfig:
     workers: int = setting(_parse_workers, -1)
     """The number of additional processes that serve reads. `auto` starts them on demand: at most one for each core
     after the first, up to seven, and none on two cores."""
-
-    @property
-    def format_limit(self) -> int:
-        """Return the latest storage format that this node may use."""
-        return self.max_storage_format or LATEST_FORMAT
 
 
 SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = build_dataclass_readers(ServerConfig)

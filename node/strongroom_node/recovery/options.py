@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.backup.log_archive.selection import RecoveryTarget
 from strongroom_node.recovery.destination import ProgressCallback
 from strongroom_node.recovery.verification.offline import ShareReader
@@ -27,4 +26,3 @@ class RecoveryOptions:
     on_progress: ProgressCallback = lambda _phase, _count, _total: None
     now: Callable[[], float] = time.time
     is_drill: bool = False
-    format_limit: int = LATEST_FORMAT

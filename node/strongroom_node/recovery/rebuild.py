@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import BinaryIO, Final, cast
 
 from strongroom_cluster.archive.layout import ArchiveContents
+from strongroom_cluster.formats import PREVIOUS_FORMAT
 from strongroom_node.backup.log_archive.backups import choose_backup
 from strongroom_node.backup.log_archive.errors import ArchiveError, SnapshotRejected
 from strongroom_node.backup.log_archive.keys import ArchiveKeys, unlock_archive
@@ -67,8 +68,8 @@ class RebuiltState:
 
     @property
     def storage_format(self) -> int:
-        """Return the format of all that was read. That includes later entries, whose revocations are copied."""
-        return max(self.contents.format, 0 if self.reader is None else self.reader.storage_format)
+        """Return the new cluster's format: that of all that was read, including later entries with revocations."""
+        return max(PREVIOUS_FORMAT, self.contents.format, 0 if self.reader is None else self.reader.storage_format)
 
 
 class _ObjectFile(io.RawIOBase):

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -72,7 +72,6 @@ def recover(options: RecoveryOptions, config_paths: Sequence[str], *, write_targ
         destination = Destination(config_paths, options.environ)
         asyncio.run(destination.require_empty(is_plan=not write_target))
         seal, old_seal = create_offline_seals(destination.config.seals)
-        options = replace(options, format_limit=destination.config.format_limit)
         with open_recovered_state(options, seal, old_seal) as state:
             stored_keys = StoredKeys(state.store.barrier.get_plain)
             result = RecoveryResult(
@@ -121,7 +120,7 @@ def open_recovered_state(
             verdict=verdict,
             log_index=log_index,
             term=max(rebuilt.contents.term, 1),
-            storage_format=_select_format(rebuilt, options),
+            storage_format=rebuilt.storage_format,
             scratch_space=DiskSpace(str(path.parent), scratch.measure_bytes() + FREE_BYTES_MIN, free_bytes),
         )
 
@@ -151,11 +150,6 @@ class _Recovery:
             rebuilt, later_log = self._read_source()
         report = _build_report(rebuilt, later_log)
         report["warnings"] += self._source_report.warnings
-        if rebuilt.storage_format > self._options.format_limit:
-            report["warnings"].append(
-                f"max_storage_format has no effect: the backup already has storage format {rebuilt.storage_format},"
-                " so the new cluster cannot be rolled back; to avoid that, recover from an earlier snapshot file"
-            )
         with self._open_store(STORE_NAME, rebuilt, later_log) as state:
             report["warnings"] += self._update_key_holders(state, rebuilt, later_log)
             combined_key = self._unlocker.get_combined_key(rebuilt.root_key)
@@ -210,15 +204,10 @@ class _Recovery:
     def _open_store(self, name: str, rebuilt: RebuiltState, later_log: LaterLog | None) -> Iterator[TargetStore]:
         index = rebuilt.index if later_log is None else later_log.index
         store = self._scratch.create_store(name)
-        storage_format = _select_format(rebuilt, self._options)
-        with closing(TargetStore(store, CoreConfig(), self._options.now, self._runner, index, storage_format)) as state:
+        state = TargetStore(store, CoreConfig(), self._options.now, self._runner, index, rebuilt.storage_format)
+        with closing(state):
             state.barrier.unseal(rebuilt.root_key)
             yield state
-
-
-def _select_format(rebuilt: RebuiltState, options: RecoveryOptions) -> int:
-    """Return the new cluster's format. An outdated limit must not prevent a recovery."""
-    return max(rebuilt.storage_format, options.format_limit)
 
 
 def _build_report(rebuilt: RebuiltState, later_log: LaterLog | None) -> dict[str, Any]:

@@ -23,7 +23,6 @@ from strongroom_node.config.telemetry import build_metrics_settings, build_sink_
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.development import register_development_plugins, set_up_development
 from strongroom_node.ha.clock.node_clock import NodeClock
-from strongroom_node.ha.upgrade import warn_if_limit_is_exceeded
 from strongroom_node.http.peers import PeerRequestHandler
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.server.listener import Listener
@@ -98,7 +97,6 @@ _log = structlog.get_logger("server")
 _RELOADED_PARTS: Final = {
     "configuration": "its configuration",
     "seal": "its seal",
-    "format": "max_storage_format",
     "join": "the certificates of retry_join",
     "listeners": "a listener's certificate",
 }
@@ -212,11 +210,9 @@ class ServerNode:
 
     def _open_storage(self) -> OpenedStorage:
         storage_type = "inmem" if self.config.storage is None else self.config.storage.type
-        storage = find_storage(storage_type).open(
+        return find_storage(storage_type).open(
             StorageContext(self.config, self.directory, self.fail, self._handle_peer_request, self._clock.now)
         )
-        storage.store.set_format_limit(self.config.format_limit)
-        return storage
 
     def _compute_connections_max(self) -> int:
         """Raise the open file limit, and return each listener's connection limit."""
@@ -504,7 +500,6 @@ class ServerNode:
         if not self._seal_reloader.reload(self.config.seals):
             self.reload_problems["seal"] = "new seal was not staged: see the log"
         self._reload_listeners()
-        self._reload_format_limit()
         is_success = not self.reload_problems
         if reload_plan.needs_restart:
             self.reload_problems["restart"] = f"restart needed for {', '.join(reload_plan.needs_restart)}"
@@ -518,15 +513,6 @@ class ServerNode:
     def select_config_to_reload(self, config: ServerConfig) -> ServerConfig:
         """Return the configuration to reload. `-dev-tls` keeps the running one, as its certificates are generated."""
         return config if not self.options.dev_tls else self.config
-
-    def _reload_format_limit(self) -> None:
-        try:
-            self.core.store.set_format_limit(self.config.format_limit)
-        except OSError as error:
-            _log.error("storage format was not raised; reload again", reason=str(error))
-            self.reload_problems["format"] = f"storage format was not raised: {error}"
-            return
-        warn_if_limit_is_exceeded(self.core.store)
 
     def _reload_join_certificates(self) -> None:
         """Reread the files of `retry_join`, so that the node still finds moved members after a change of their CA."""

@@ -43,6 +43,7 @@ from strongroom_node.system.cluster import (
     replication,
     roll_lock,
     snapshots,
+    upgrade,
     verify,
 )
 from strongroom_node.system.cluster import ca as cluster_ca
@@ -128,6 +129,7 @@ PATHS: tuple[Path, ...] = (
     *replication.PATHS,
     *drill.PATHS,  # failover tests
     *recovery_drill.PATHS,
+    *upgrade.PATHS,
     *roll_lock.PATHS,
     *verify.PATHS,
     *cluster_ca.PATHS,

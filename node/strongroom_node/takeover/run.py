@@ -15,6 +15,7 @@ import lmdb
 import msgspec
 
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.backup.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
@@ -110,7 +111,7 @@ def _create_target(
     options: TakeoverOptions, config: ServerConfig, scratch: ScratchDirectory, runner: asyncio.Runner
 ) -> TargetStore:
     core_config = CoreConfig(config.default_lease_ttl, config.max_lease_ttl, api_addr=config.api_addr)
-    return TargetStore(scratch.create_store(), core_config, options.now, runner, storage_format=config.format_limit)
+    return TargetStore(scratch.create_store(), core_config, options.now, runner)
 
 
 def _run_steps(
@@ -170,7 +171,7 @@ def _run_steps(
             shares=keys.share_config,
         )
         if options.write_target and not unaccepted_omissions:
-            write = partial(destination.write, log_index=target.index, term=1, storage_format=config.format_limit)
+            write = partial(destination.write, log_index=target.index, term=1, storage_format=LATEST_FORMAT)
             runner.run(write(state, options.on_progress))
     return result
 

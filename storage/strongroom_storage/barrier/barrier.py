@@ -93,18 +93,15 @@ class Barrier:
         self._format_blocker_sources.append(list_blockers)
 
     def list_format_blockers(self, number: int) -> list[str]:
-        """Name the nodes, sites and settings that a record format waits for."""
+        """Name the nodes and sites that a record format waits for."""
         return [name for list_blockers in self._format_blocker_sources for name in list_blockers(number)]
 
-    def explain_format_wait(self, feature: str, number: int, *, with_names: bool = True) -> str:
-        """Return the error message for a feature that needs a format that is not readable yet.
-
-        Set `with_names` to false for a caller that has not authenticated.
-        """
-        blockers = ", ".join(self.list_format_blockers(number)) if with_names else ""
+    def explain_format_wait(self, feature: str, number: int) -> str:
+        """Return the error message for a feature that needs a format that is not readable yet."""
+        blockers = ", ".join(self.list_format_blockers(number))
         return (
-            f"{feature} requires storage format {number}, which waits until these are upgraded or removed: "
-            f"{blockers or 'the older nodes of all sites, including those that are down, and max_storage_format'}"
+            f"{feature} requires storage format {number}: run `strongroom operator finalize-upgrade` at every site,"
+            " after which the upgrade cannot be rolled back" + (f". It waits for: {blockers}" if blockers else "")
         )
 
     def add_tenant_write_hook(self, hook: Callable[[Transaction], None]) -> None:

@@ -1,6 +1,5 @@
 """Upgrades of the format that all nodes can read."""
 
-import asyncio
 from types import SimpleNamespace
 
 import pytest
@@ -11,9 +10,9 @@ from support.servers.databases.standby import create_database
 from strongroom_cluster.database import connector, transfer
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import import_state_into_database, require_empty_database
-from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
 from strongroom_cluster.transfer import ExportedState, TransferRejected
-from strongroom_storage.errors import StoreCorrupt
+from strongroom_storage.errors import StorageError, StoreCorrupt
 
 
 @pytest.fixture
@@ -25,12 +24,11 @@ async def isolated_harness(harness: DatabaseHarness, database_server) -> Databas
 
 
 async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
-    """Retry until the server has noticed that the sessions of stopped nodes are closed."""
-    leader = await harness.leader()
-    async with asyncio.timeout(20):
-        while not leader.barrier.is_format_readable(LATEST_FORMAT + 1):
-            await leader.log.upgrade_format(node_ids, LATEST_FORMAT + 1)
-            await asyncio.sleep(0)  # on an inactive node, the call returns without yielding
+    assert await (await harness.leader()).raise_format(LATEST_FORMAT + 1, node_ids)
+
+
+async def is_upgrade_rejected(store, node_ids: list[str]) -> bool:
+    return not await store._database.upgrade_format(node_ids, LATEST_FORMAT + 1)
 
 
 async def test_format_is_raised_once_every_node_supports_it(isolated_harness: DatabaseHarness, monkeypatch):
@@ -41,11 +39,9 @@ async def test_format_is_raised_once_every_node_supports_it(isolated_harness: Da
     monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
     new = await harness.start("new")
     await harness.leader()
-    await new.log.upgrade_format(["new"], LATEST_FORMAT + 1)
-    assert not new.barrier.is_format_readable(LATEST_FORMAT + 1), "an older node follows, though it was never unsealed"
+    assert await is_upgrade_rejected(new, ["new"]), "an older node follows, though it was never unsealed"
     await harness.stop("old")
-    await new.log.upgrade_format(["new", "old"], LATEST_FORMAT + 1)
-    assert not new.barrier.is_format_readable(LATEST_FORMAT + 1), "a stopped node may return as the older version"
+    assert await is_upgrade_rejected(new, ["new", "old"]), "a stopped node may return as the older version"
     upgraded = await harness.start("old", campaigns=False)
     await upgrade_format(harness, ["new", "old"])
     await wait_until(lambda: upgraded.barrier.is_format_readable(LATEST_FORMAT + 1))
@@ -78,8 +74,26 @@ async def test_import_is_rejected_while_an_older_node_is_connected(isolated_harn
         )
 
 
-async def test_new_tables_get_the_format_of_the_imported_state(isolated_harness: DatabaseHarness):
+async def read_format(harness: DatabaseHarness) -> int:
+    return (await harness.sql("SELECT format FROM {lead}"))[0][0]
+
+
+async def test_export_keeps_an_old_format_and_a_start_raises_it(isolated_harness: DatabaseHarness):
     settings = DatabaseSettings("import", "127.0.0.1", 0, "127.0.0.1:1", isolated_harness.build_dialect())
-    await import_state_into_database(settings, ExportedState(SimpleNamespace(items=tuple), 1000, 1, 5))
+    await require_empty_database(settings)
+    await isolated_harness.sql("UPDATE {lead} SET format = 2")
     async with transfer.open_database_state(settings) as state:
-        assert state.format == 5
+        assert (state.format, await read_format(isolated_harness)) == (PREVIOUS_FORMAT, 2)
+    await isolated_harness.start("new", campaigns=False)
+    assert await read_format(isolated_harness) == PREVIOUS_FORMAT
+
+
+async def test_start_is_rejected_while_a_node_before_the_previous_release_is_connected(isolated_harness, monkeypatch):
+    with monkeypatch.context() as older:
+        for name in ("connector.LATEST_FORMAT", "store.LATEST_FORMAT", "store.PREVIOUS_FORMAT"):
+            older.setattr(f"strongroom_cluster.database.{name}", PREVIOUS_FORMAT - 1)
+        await isolated_harness.start("old", campaigns=False)
+    monkeypatch.setattr("strongroom_cluster.database.store.FORMAT_RETRY_SECONDS", 0.3)
+    with pytest.raises(StorageError, match="stop all nodes"):
+        await isolated_harness.start("new")
+    assert await read_format(isolated_harness) == PREVIOUS_FORMAT - 1

@@ -1,18 +1,18 @@
-"""Mixed-version clusters write the latest format that all members can read."""
+"""A leader raises an old format before its first command, and otherwise keeps the cluster's format."""
 
 from dataclasses import replace
 
 import pytest
 from sim.fault_free import build_fault_free_world, wait_for_leader
 
-from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, PREVIOUS_FORMAT
 from strongroom_cluster.membership import (
     Members,
     MembershipChangeRejected,
     MembersInvalid,
     decode_members,
     encode_members,
-    find_common_format,
     require_single_change,
 )
 from strongroom_storage import codec
@@ -20,55 +20,46 @@ from strongroom_storage import codec
 THREE = Members({"a": "h:1", "b": "h:2"}, {"c": "h:3"})
 
 
-def test_format_is_not_raised_while_a_member_is_unreachable_or_older() -> None:
-    assert find_common_format(THREE, "a", {"b": LATEST_FORMAT, "c": LATEST_FORMAT}) == LATEST_FORMAT
-    assert find_common_format(THREE, "a", {"b": LATEST_FORMAT, "c": OLDEST_FORMAT}) == OLDEST_FORMAT
-    assert find_common_format(THREE, "a", {"b": LATEST_FORMAT}) == OLDEST_FORMAT
-    assert find_common_format(Members({"a": "h:1"}), "a", {}) == LATEST_FORMAT
-    # the format is never lowered
-    assert find_common_format(replace(THREE, format=LATEST_FORMAT), "a", {}) == LATEST_FORMAT
+@pytest.mark.parametrize(("version", "generation"), [(1, []), (2, [5])])
+def test_membership_of_the_first_release_is_read_with_its_format(version, generation) -> None:
+    stored = codec.pack([version, [["a", "h:1"], ["b", "h:2"]], [["c", "h:3"]], *generation])
+    assert decode_members(stored) == replace(THREE, generation=sum(generation), format=OLDEST_FORMAT)
 
 
-def test_first_release_can_read_the_membership_until_the_format_is_raised() -> None:
-    assert codec.unpack(encode_members(THREE))[0] == 1
-    assert codec.unpack(encode_members(replace(THREE, generation=5)))[0] == 2
-    for upgraded in (replace(THREE, format=LATEST_FORMAT), replace(THREE, generation=5, format=LATEST_FORMAT)):
-        assert decode_members(encode_members(upgraded)) == upgraded
-        with pytest.raises(MembershipChangeRejected):
-            require_single_change(upgraded, THREE)
+def test_format_never_decreases_and_a_newer_one_is_rejected() -> None:
+    assert decode_members(encode_members(THREE)) == THREE
+    with pytest.raises(MembershipChangeRejected):
+        require_single_change(THREE, replace(THREE, format=OLDEST_FORMAT))
     with pytest.raises(MembersInvalid, match="upgrade this node"):
         decode_members(encode_members(replace(THREE, format=LATEST_FORMAT + 1)))
 
 
-def test_the_leader_raises_the_format_when_the_last_member_is_upgraded() -> None:
+def test_leader_raises_an_old_format_before_a_command_without_waiting_for_an_absent_member() -> None:
     world = build_fault_free_world()
     leader = wait_for_leader(world)
-    others = sorted(name for name in world.nodes if name != leader.name)
     world.run_for(0.3)
+    absent = min(world.nodes.keys() - {leader.name})
+    leader.on_disconnected(absent)
     before = leader.journal.last_index
-    leader.on_connected(others[0], LATEST_FORMAT)
+    leader.configuration.members = replace(leader.configuration.members, format=OLDEST_FORMAT)
+    with pytest.raises(ProposalRejected):
+        leader.propose(b"", lambda _index: None)
     world.run_for(0.3)
-    assert leader.configuration.members.format == OLDEST_FORMAT
-    leader.on_connected(others[0], OLDEST_FORMAT)  # rolled back to the old version
-    leader.on_connected(others[1], LATEST_FORMAT)
-    world.run_for(0.3)
-    assert (leader.configuration.members.format, leader.journal.last_index) == (OLDEST_FORMAT, before)
-    leader.on_connected(others[0], LATEST_FORMAT)
-    world.run_for(0.3)
-    assert {node.core.configuration.members.format for node in world.nodes.values()} == {LATEST_FORMAT}
-    assert leader.journal.last_index == before + 1
-    leader.on_disconnected(others[0])
-    world.run_for(0.3)
-    assert leader.configuration.members.format == LATEST_FORMAT
+    assert (leader.configuration.members.format, leader.journal.last_index) == (PREVIOUS_FORMAT, before + 1)
+    assert leader.may_propose
 
 
-@pytest.mark.parametrize("limit", ["format_limit", "peer_format_limit"])
-def test_format_is_raised_only_to_the_limit(limit: str) -> None:
+def test_leader_keeps_the_format_although_all_members_read_a_later_one() -> None:
     world = build_fault_free_world()
     leader = wait_for_leader(world)
-    for number, expected in ((5, 5), (6, 6), (5, 6)):
-        setattr(leader.configuration, limit, number)
-        for name in world.nodes.keys() - {leader.name}:
-            leader.on_connected(name, LATEST_FORMAT)
-        world.run_for(0.3)
-        assert leader.configuration.members.format == expected
+    first, second = sorted(world.nodes.keys() - {leader.name})
+    later = LATEST_FORMAT + 1
+    leader.on_connected(first, later)
+    leader.on_connected(second, LATEST_FORMAT)
+    assert leader.configuration.list_members_below_format(later) == [second]
+    leader.on_connected(second, later)
+    world.run_for(0.3)
+    assert leader.configuration.list_members_below_format(later) == []
+    assert leader.configuration.members.format == PREVIOUS_FORMAT
+    leader.on_disconnected(first)
+    assert leader.configuration.list_members_below_format(later) == [first]

@@ -8,8 +8,8 @@ from functools import partial
 
 import pytest
 from support.harness.clusters.log_archive import use_object_store
-from support.harness.polling import wait_until
 from support.samples.seal_sets import create_static_seals, format_static_seals
+from support.servers.next_release import NEXT_FORMAT, simulate_next_format
 from support.takeover.recovery import SECRET, format_seal, format_time, list_objects, open_shared_store
 
 from strongroom_node.backup.continuity import Consumer, Continuity
@@ -245,20 +245,17 @@ async def test_disabled_seal_decrypts_the_backup_and_only_the_enabled_one_wraps_
         await new.core.seal_manager.key_store.check_recovery_key(base64.b64decode(old.share))
 
 
-@pytest.mark.parametrize(
-    ("raised_before", "limit", "expected"), [("", 5, 5), ("", 6, 6), ("segment", 5, 6), ("snapshot", 5, 6)]
-)
-async def test_format_limit_applies_unless_the_backup_has_a_higher_format(rig, raised_before, limit, expected):
-    async with rig.run_source(format_limit=5) as old:
+@pytest.mark.parametrize("raised_before", ["", "segment", "snapshot"])
+async def test_recovered_cluster_has_the_format_of_its_backup(rig, raised_before, monkeypatch):
+    async with rig.run_source() as old:
+        simulate_next_format(monkeypatch)
         if raised_before:
-            old.store.set_format_limit(6)
-            await wait_until(lambda: old.store.log.members.format == 6)
+            await old.request("update", "sys/storage/finalize-upgrade")
         await old.put("a", SECRET)
         await (old.take_snapshot() if raised_before == "snapshot" else old.archive())
-    source = list_objects(rig.backup, ".snap")[-1] if raised_before == "snapshot" else None
-    report = await rig.recover(seal=f"{format_seal()}\nmax_storage_format = {limit}", source=source)
-    assert any("max_storage_format has no effect" in each for each in report["warnings"]) == (expected > limit)
-    async with rig.run_recovered(old, before_start=lambda node: node.store.set_format_limit(5)) as new:
+    await rig.recover(source=list_objects(rig.backup, ".snap")[-1] if raised_before == "snapshot" else None)
+    async with rig.run_recovered(old) as new:
+        expected = NEXT_FORMAT if raised_before else NEXT_FORMAT - 1
         assert (new.store.log.members.format, await new.get("a")) == (expected, SECRET)
 
 

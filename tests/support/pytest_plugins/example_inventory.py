@@ -51,7 +51,6 @@ _KEYS_BY_FILE = {
             "operations/install: /opt/strongroom/",
             "operations/root-ca",
             "operations/upgrade",
-            "reference/upgrades",
         ],
     },
     "examples/test_auth_methods.py": {
@@ -234,7 +233,6 @@ NOT_RUN = {
         "certbot is no dependency, and would prompt for how to prove the name."
         " `compat/test_acme_clients.py` runs it with more flags"
     ),
-    "reference/upgrades: Rollback: possible": "Sample output without a command",
     "reference/upgrades: /opt/strongroom": "`pip wheel` needs the package index, which the tests' hosts cannot reach",
     "reference/upgrades: helm upgrade": "It needs a Kubernetes cluster that runs pods. The tests have only an API server",
 }

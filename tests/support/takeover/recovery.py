@@ -71,13 +71,13 @@ class RecoveryRig:
         self.tmp.mkdir()
 
     @asynccontextmanager
-    async def run_source(self, name="old", *, is_shamir=False, seal=None, address=None, format_limit=0, **schedule):
+    async def run_source(self, name="old", *, is_shamir=False, seal=None, address=None, **schedule):
         """Run a cluster whose schedule `daily` has its first snapshot. Its clock is a minute behind."""
         options = {} if is_shamir else {"seal": seal or create_static_seal()}
         with open_shared_store(address or self.backup) as store:
             node = ArchivingNode(self.folder / name, store, **options)
             node.clock.now = float(int(time.time()) - 60)
-            await node.start(format_limit)
+            await node.start()
             try:
                 await node.configure(**schedule)
                 await node.take_snapshot()

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from strongroom_cluster.command import COMMAND_BYTES_MAX
-from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.names import SegmentName
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm
@@ -60,7 +60,7 @@ class Segment(msgspec.Struct, frozen=True):
     snapshot: SnapshotReference | None = None
     last_estimated_index: int = 0
     has_clock_step: bool = False
-    storage_format: int = FORMAT_LIMIT_MIN
+    storage_format: int = 5
 
 
 _decode_segment: Final = msgspec.msgpack.Decoder(Segment).decode

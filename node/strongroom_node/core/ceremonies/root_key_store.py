@@ -142,7 +142,7 @@ class RootKeyStore:
     def require_format(self, feature: str) -> None:
         """Raise CeremonyRejected while a node could not read several seals. Other sites never get these records."""
         if not self.barrier.cluster_supports_format(SEVERAL_KEYS_FORMAT):
-            raise CeremonyRejected(self.barrier.explain_format_wait(feature, SEVERAL_KEYS_FORMAT, with_names=False))
+            raise CeremonyRejected(self.barrier.explain_format_wait(feature, SEVERAL_KEYS_FORMAT))
 
     def generate_key(self) -> bytes:
         """Generate a 32-byte key."""

@@ -69,7 +69,7 @@ class SealManager:
         on_unsealed: Callable[[], Awaitable[None]],
         on_sealing: Callable[[], Awaitable[None]] = _do_nothing,
         revoke_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
-        before_init: Callable[[bool], Awaitable[None]] = _do_nothing,
+        before_init: Callable[[], Awaitable[None]] = _do_nothing,
         on_root_key_change: OnRootKeyChange = ignore_root_key_change,
         get_node_info: Callable[[], NodeInfo] = _build_empty_node_info,
         old_seal: Seal | None = None,
@@ -82,7 +82,7 @@ class SealManager:
         unsealed, after every unseal and once during init. `on_sealing` stops serving, including anything that a failed
         `on_unsealed` started; the barrier is sealed when it returns.
 
-        `before_init` bootstraps the Raft cluster, if there is one, and is told whether init needs the latest format.
+        `before_init` bootstraps the Raft cluster, if there is one.
         `on_root_key_change` runs before a new root key takes effect, and returns other records for the same commit.
 
         `create_root_token` stores and returns a root token, and `revoke_root_token` revokes one that could not be
@@ -290,7 +290,7 @@ class SealManager:
         if self._share_unsealer.is_invited:
             raise BadRequest("Vault is already initialized")
         init_request = await validate_init(body, self.key_store)
-        await self._before_init(init_request.recovery_unseal or len(list_members(self.key_store.seal)) > 1)
+        await self._before_init()
         keys = await generate_keys(init_request, self.key_store)
         self._share_config_known.set()
         log.info("initialized", seal=self.key_store.seal.kind, shares=init_request.share_config.shares)

@@ -9,7 +9,7 @@ from typing import Any, Final
 import structlog
 
 from strongroom_cluster.database.store import DatabaseStore
-from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.health.incidents import Incident
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.ha.node_records import NodeRecord
@@ -28,8 +28,6 @@ LEADER_TIMEOUT_SECONDS: Final = 5.0
 
 BOOTSTRAP_TIMEOUT_SECONDS: Final = 60.0
 """How long an uninitialized node may hold leadership."""
-
-FORMAT_UPGRADE_INTERVAL_SECONDS: Final = 5.0
 
 NODE_RECORD_EXPIRY_SECONDS: Final = 3600.0
 """A node's stored record is deleted once the node has been unreachable this long.
@@ -78,10 +76,10 @@ class DatabaseCoordination:
 
     # --- lifecycle
 
-    async def bootstrap(self, *, needs_latest_format: bool) -> None:
+    async def bootstrap(self) -> None:
         """Acquire leadership so that keys can be written. Raises BadRequest if another node is initializing.
 
-        The format is raised on request, unless a node of an older version is connected.
+        Empty tables that an older version has created get the latest format, unless such a node is connected.
         """
         self._log.start_campaigning()
         keyring = self._store.barrier.keyring
@@ -94,8 +92,7 @@ class DatabaseCoordination:
         self._bootstrap_timer = asyncio.get_running_loop().call_later(
             BOOTSTRAP_TIMEOUT_SECONDS, self._abandon_bootstrap
         )
-        if needs_latest_format:
-            await self._log.upgrade_format([self._member.node_id], self._store.format_limit)
+        await self._store.raise_format(LATEST_FORMAT)
 
     def _abandon_bootstrap(self) -> None:
         """Release leadership if the node is still sealed: a node without keys must not remain leader."""
@@ -143,15 +140,9 @@ class DatabaseCoordination:
     def evict_old_entries(self) -> None:
         """Do nothing: the log is in the database."""
 
-    async def raise_format(self, limit: int) -> None:
-        """Try to raise the format to `limit`."""
-        if self._log.members.format >= limit:
-            return
-        try:
-            await self._log.upgrade_format(self._node_records.all(), limit)
-        except ClusterError as error:
-            _log.debug("storage format upgrade failed", reason=str(error))
-        await asyncio.sleep(FORMAT_UPGRADE_INTERVAL_SECONDS)  # each attempt opens a session
+    async def raise_format(self) -> bool:
+        """Raise the tables' format."""
+        return await self._store.raise_format(LATEST_FORMAT, self._node_records.all())
 
     def _after_apply(self, _index: int) -> None:
         """React to applied entries, which may contain the first CA or the initialization."""
@@ -271,11 +262,9 @@ class DatabaseCoordination:
 
     def _is_responsive(self, node_id: str) -> bool:
         statuses = self._member.statuses
-        return (
-            statuses.find_recent_status(node_id, 2 * ECHO_INTERVAL_SECONDS) is not None
-            and self._store.peer_connections.has_connection_from(node_id)
-            and not statuses.is_lagging(node_id, 2 * ECHO_INTERVAL_SECONDS)  # 0.5.0 does not report failing reads
-        )
+        return statuses.find_recent_status(
+            node_id, 2 * ECHO_INTERVAL_SECONDS
+        ) is not None and self._store.peer_connections.has_connection_from(node_id)
 
     def find_replicated_index(self, node_id: str) -> int:  # noqa: ARG002
         """Return 0: standbys acknowledge nothing."""

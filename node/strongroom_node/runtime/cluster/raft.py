@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.formats import FORMAT_LIMIT_MIN, OLDEST_FORMAT
+from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.raft.store import RaftStore
@@ -85,14 +85,12 @@ class RaftCoordination:
         )
         self.joiner = ClusterJoiner(store, seal_manager, lambda: self.is_removed)
         self.member_locator = MemberLocator(store, member.ca_store, config.retry_join)
-        store.set_peer_format_limit(FORMAT_LIMIT_MIN)
-        store.log.watch_leader(lambda _leader: store.set_peer_format_limit(FORMAT_LIMIT_MIN))
         store.log.after_apply(self._after_apply)
         store.on_replaced.append(self.admission.close)
 
     # --- lifecycle
 
-    async def bootstrap(self, *, needs_latest_format: bool) -> None:  # noqa: ARG002 -- a new cluster has that format
+    async def bootstrap(self) -> None:
         """Bootstrap a single-node cluster. Raises BadRequest if this node has peers."""
         if not self._log.members.addresses:
             self._store.bootstrap()
@@ -163,9 +161,9 @@ class RaftCoordination:
                 header, payload = LEGACY_CEREMONY_HEADER, legacy_payload
         return await self._store.forward(header, payload, timeout_seconds)
 
-    async def raise_format(self, limit: int) -> None:
-        """Allow the log to raise the format to `limit`."""
-        self._store.set_peer_format_limit(limit)
+    async def raise_format(self) -> bool:
+        """Append a configuration with the latest format."""
+        return await self._store.raise_format()
 
     @property
     def outage_cause(self) -> str:

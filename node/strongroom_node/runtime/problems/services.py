@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.problems.declared import backups, external, nodes, security
 from strongroom_node.problems.problem import Problem, format_period
 from strongroom_node.problems.trends import RecentGrowth
@@ -23,6 +24,8 @@ def check_setup(core: Core) -> Iterator[Problem]:
         yield security.NO_RECOVERY_KEYS.report()
     if not core.audit_manager.table.all() and core.config.storage_type != "inmem":
         yield security.NO_AUDIT_DEVICE.report()
+    if not core.store.barrier.cluster_supports_format(LATEST_FORMAT):
+        yield nodes.UPGRADE_NOT_FINALIZED.report(number=LATEST_FORMAT)
 
 
 def check_balancer(member: ClusterMember) -> Iterator[Problem]:

@@ -9,6 +9,7 @@ import msgspec
 import structlog
 
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
@@ -41,7 +42,6 @@ class SelfInitializer:
 
     def __init__(self, core: Core, config: ServerConfig, evaluator: ValueEvaluator) -> None:
         self._core = core
-        self._staged_format = 0  # a reload may change the limit before the staged records are committed
         self._config = config
         self._evaluator = evaluator
         self._key_store = core.seal_manager.key_store
@@ -123,20 +123,19 @@ class SelfInitializer:
             check_stanzas(self._config, self._evaluator)
             self._waiting_reason = "this node is running the initialize requests"
             _log.info("running the initialize requests", requests=len(self._config.initialize))
-            self._staged_format = core.store.format_limit
             self._records = await stage_records(core, self._config.initialize, self._evaluator)
         await self._key_store.run_exclusive(self._commit_records)
 
     async def _make_log_writable(self) -> None:
-        """Bootstrap the log, and make sure that it accepts the storage format that the staged records use."""
+        """Bootstrap the log."""
         cluster = self._core.cluster
         if self._core.seal_manager.is_initialized:
             raise Unavailable("this node has started to join a cluster")
-        await cluster.bootstrap(needs_latest_format=True)
-        if not self._core.store.barrier.is_format_readable(self._staged_format or self._core.store.format_limit):
-            raise Unavailable("a node of an older version uses this storage: stop it or upgrade it")
+        await cluster.bootstrap()
 
     async def _commit_records(self) -> None:
         await self._make_log_writable()
+        if not self._core.store.barrier.is_format_readable(LATEST_FORMAT):  # the staged records use it
+            raise Unavailable("a node of an older version uses this storage: stop it or upgrade it")
         await self._core.store.barrier.import_records(self._records or ())
         _log.info("initialized from the configuration; create recovery keys with sys/rotate/recovery/init")

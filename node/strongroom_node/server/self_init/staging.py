@@ -67,7 +67,6 @@ async def stage_records(node: Core, requests: Sequence[SelfInitRequest], evaluat
     """
     remove_staging_directory(node)
     core = _create_temporary_core(node)
-    core.store.set_format_limit(node.store.format_limit)
     try:
         await core.start()
         await _configure_core(core, requests, evaluator)

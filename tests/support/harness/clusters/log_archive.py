@@ -64,11 +64,9 @@ class ArchivingNode:
     def service(self):
         return self.node.cluster.snapshot_services.log_archives
 
-    async def start(self, format_limit: int = 0) -> None:
+    async def start(self) -> None:
         previous, self.node = self.node, RaftNode(self.folder, now=self.clock, **self.options)
         use_object_store(self.node, self.bucket)
-        if format_limit:
-            self.store.set_format_limit(format_limit)
         await self.core.start()
         if previous is None:
             await self.node.init()

@@ -85,7 +85,7 @@ def _read_rule(namespace: SourceNamespace, item: Item, name: str, fields: JSONFi
     group_by = fields.text("group_by") or "ip"
     with corrections.omit_on_error("secondary_rate" if group_by in GROUPINGS else "group_by"):
         secondary_rate = resolve_secondary_rate(group_by, fields.number("rate"), fields.number("secondary_rate"))
-    rule = RateLimit(
+    return RateLimit(
         name=name,
         rate=fields.number("rate"),
         path=path,
@@ -96,6 +96,3 @@ def _read_rule(namespace: SourceNamespace, item: Item, name: str, fields: JSONFi
         group_by=group_by,
         secondary_rate=secondary_rate,
     )
-    with corrections.omit_on_error("group_by", "needs a higher storage format than max_storage_format allows"):
-        namespace.components.quotas.require_readable(rule)
-    return rule

@@ -38,14 +38,6 @@ def test_audit_device_that_the_configuration_does_not_allow_is_reported_as_omitt
     assert not (tmp_path / "logs").exists()
 
 
-async def test_quota_with_a_grouping_is_omitted_below_its_storage_format(tmp_path):
-    storage = SourceStorage()
-    storage.put("sys/quotas/rate-limit/grouped", {"rate": 100, "group_by": "none"})
-    async with taken_over(storage, tmp_path, "max_storage_format = 6\n") as node:
-        assert not node.core.components.quotas.list_names()
-    assert "max_storage_format" in list_reasons(node.report)["sys/quotas/rate-limit/grouped"]
-
-
 async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
     storage = SourceStorage()
     storage.mount("auth/userpass/", "userpass")
