@@ -42,6 +42,11 @@ def read_format(cluster):
     return cluster.root(cluster.leader(), "GET", "sys/ha-status").data["storage_format"]
 
 
+def list_awaited(cluster):
+    """Return the reasons without their node IDs, which are random with a database."""
+    return [reason.removesuffix(reason.split()[-1]) for reason in read_format(cluster)["waiting_for"]]
+
+
 def finalize(cluster, *flags):
     node = next(iter(cluster.standbys()), None) or cluster.leader()
     variables = {"VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token, "VAULT_CACERT": str(cluster.ca_file)}
@@ -71,13 +76,13 @@ def test_upgrade_can_be_rolled_back_until_it_is_finalized(tmp_path, start_cluste
         cluster.stop(last)
         restart(cluster, new, others[:1])
         restart(cluster, new, others[1:])
-        for reason in (f"the unreachable node {last.name}", f"the node {last.name}"):
-            cluster.wait(lambda reason=reason: read_format(cluster).get("waiting_for") == [reason], reason)
+        for reason in ("the unreachable node ", "the node "):
+            cluster.wait(lambda reason=reason: list_awaited(cluster) == [reason], reason)
             rejected = finalize(cluster, "-yes")
             assert (rejected.returncode, reason in rejected.stderr) == (2, True), rejected.stderr
             restart(cluster, BINARY, [last])
     restart(cluster, new, [last])
-    cluster.wait(lambda: not read_format(cluster)["waiting_for"], "all nodes report the new format")
+    cluster.wait(lambda: not list_awaited(cluster), "all nodes report the new format")
     assert read_format(cluster)["current"] == LATEST_FORMAT
 
     assert "The upgrade is final" in finalize(cluster, "-yes").stdout
