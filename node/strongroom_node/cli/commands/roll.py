@@ -13,7 +13,6 @@ from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.launcher.program import find_program
 from strongroom_node.cli.roll.cluster import POLICY, ClusterClient, check_capabilities
 from strongroom_node.cli.roll.decision import Roll
-from strongroom_node.cli.roll.lock import lock_cluster
 from strongroom_node.cli.roll.members import Members, RollFailed, explain_blockers, parse_members
 from strongroom_node.cli.roll.plan import PLACEHOLDER, build_commands
 from strongroom_node.cli.roll.runner import RollRunner
@@ -92,12 +91,10 @@ def _plan_and_run(context: Context, timeout_seconds: float) -> int:
         context.streams.print_line("Nothing was changed. To restart the nodes, add -yes before the program.")
         return PENDING
     context.streams.flush()
-    home = context.environment.get("HOME", "")
-    with lock_cluster(str(seal.get("cluster_id")), home, warn=context.streams.print_stderr):
-        cluster = ClusterClient(client, members, ignored_blockers)
-        cluster.discover_balanced_nodes(members)
-        runner = RollRunner(context, cluster, commands, timeout_seconds, is_shamir=is_shamir)
-        return _restart_nodes(context, runner, skipped)
+    cluster = ClusterClient(client, members, ignored_blockers)
+    cluster.discover_balanced_nodes(members)
+    runner = RollRunner(context, cluster, commands, timeout_seconds, is_shamir=is_shamir)
+    return _restart_nodes(context, runner, skipped)
 
 
 def _split_names(context: Context, flag: str) -> list[str]:

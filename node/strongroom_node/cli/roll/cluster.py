@@ -39,9 +39,6 @@ POLICY: Final = "\n".join(
     for path, capabilities in (_REQUIRED_CAPABILITIES | {"sys/problems": ["read"]}).items()
 )
 
-_PATH_DISABLED: Final = "path disabled in replication DR secondary mode"
-"""How a secondary's node of 0.6.0 rejects the lock. After an election, such a node is briefly listed as down."""
-
 _START_TIME: Final = re.compile(rb"^process_start_time_seconds (\S+)$", re.MULTILINE)
 
 
@@ -97,9 +94,8 @@ class ClusterClient:
         An address that leads to only one node may follow the leadership or be sticky, and need not return to that node.
         """
         node_ids: set[str] = set()
-        for candidates in self._iter_responders(members, DISCOVERY_ROUNDS):
-            if len(candidates) == 1:
-                node_ids |= candidates
+        for node_id in self._iter_responders(members, DISCOVERY_ROUNDS):
+            node_ids.add(node_id)
             if node_ids == members.keys():
                 break
         self._balanced_nodes = node_ids if len(node_ids) > 1 else set()
@@ -115,14 +111,14 @@ class ClusterClient:
         except ClientError:
             return self.address
         responders = self._iter_responders(members, rounds=2)
-        if former_id in self._balanced_nodes and not any(member.node_id in each for each in responders):
+        if former_id in self._balanced_nodes and member.node_id not in responders:
             return self.address
         if former_id in self._node_clients and not self._find_node_client(member, members):
             return find_own_address(member, members)
         return ""
 
-    def _iter_responders(self, members: Members, rounds: int) -> Iterator[set[str]]:
-        """Yield the nodes that may have sent each response at the configured address. 0.7.0 names only its host."""
+    def _iter_responders(self, members: Members, rounds: int) -> Iterator[str]:
+        """Yield the ID of the node that sent each response at the configured address."""
         failures = 0
         for _ in range(rounds * len(members)):
             try:
@@ -131,11 +127,8 @@ class ClusterClient:
                 failures += 1
                 if failures == len(members):  # each may have taken the whole timeout
                     return
-                continue
-            if node_id := info.get("node_id"):
-                yield {node_id}
             else:
-                yield {name for name, each in members.items() if each.hostname == info["host"]["hostname"]}
+                yield info["node_id"]
 
     def acquire_lock(self, ttl_seconds: float) -> None:
         """Acquire or renew the cluster's lock. Raises ClientError, or RollFailed if another command holds it."""
@@ -143,7 +136,7 @@ class ClusterClient:
         try:
             _call(self._clients[0], "POST", LOCK_PATH, {"id": self._lock_id, "ttl": round(ttl_seconds)})
         except ClientError as error:
-            if isinstance(error, APIError) and error.status == 400 and _PATH_DISABLED not in error.errors:
+            if isinstance(error, APIError) and error.status == 400:
                 raise RollFailed(f"Cannot lock the cluster: {' '.join(error.errors)}.") from None
             self._clients.append(self._clients.pop(0))
             raise

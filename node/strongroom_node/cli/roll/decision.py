@@ -56,16 +56,15 @@ class Restart:
     """An address at which the node responded before, and its new process has not yet."""
 
     def needs_uptime(self, member: Member) -> bool:
-        """Return whether only the uptime can prove the restart, as with 0.6.0 or a node that was down."""
-        has_instance_ids = member.instance_id and self.before[self.node_id].instance_id
-        return member.is_reachable and not self.is_proven and not has_instance_ids
+        """Return whether only the uptime can prove the restart, because the node was down before."""
+        return member.is_reachable and not self.is_proven and not self.before[self.node_id].instance_id
 
     def is_new_process(self, member: Member) -> bool:
         """Return whether a status comes from another process than before."""
         old = self.before[self.node_id]
         return member.is_reachable and (
             (member.node_id, member.version) != (old.node_id, old.version)
-            or bool(old.instance_id and member.instance_id and member.instance_id != old.instance_id)
+            or bool(old.instance_id and member.instance_id != old.instance_id)
         )
 
 
@@ -130,7 +129,7 @@ class Roll:
 
     def _check_for_crash(self, member: Member) -> None:
         """Stop if a restarted node's process changes. With auto-unseal, it can return before its status expires."""
-        if not member.is_reachable or not member.instance_id:
+        if not member.is_reachable:
             return
         if self._new_instance_ids.setdefault(member.node_id, member.instance_id) != member.instance_id:
             raise RollFailed(f"{member.node_id} restarted a second time, and may be crashing. See its log.")

@@ -1,5 +1,6 @@
 """The members that `sys/ha-status` lists, and whether their status is current. This module does no I/O."""
 
+import re
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime
 from typing import Final, NamedTuple
@@ -16,6 +17,11 @@ ECHOES_MIN: Final = 2
 ECHO_AGE_SECONDS_MAX: Final = 4.0
 """Two echo intervals. Every running standby reports to a new active node within this time."""
 
+RELEASE_MIN: Final = "0.9.0"
+"""The previous release, which is the oldest that can share a cluster with this version."""
+
+_RELEASE: Final = re.compile(r"strongroom\.(\d+\.\d+\.\d+)")
+
 
 class RollFailed(CommandFailed):
     """The rolling restart cannot start or continue."""
@@ -25,7 +31,7 @@ class RollFailed(CommandFailed):
 
 
 class Member(NamedTuple):
-    """A node as the active node sees it. `instance_id` and `conditions` can be empty because either runs 0.6.0."""
+    """A node as the active node sees it. `instance_id` is empty if the node has no current status."""
 
     node_id: str
     hostname: str
@@ -53,24 +59,43 @@ Members = Mapping[str, Member]
 
 
 def parse_members(status: Body, ignored_blockers: Collection[str] = ()) -> Members:
-    """Parse `sys/ha-status`. Raises RollFailed if the active node is too old.
+    """Parse `sys/ha-status`. Raises RollFailed if the server is not Strongroom, or a member is too old.
 
     With a database storage, a node that lost its directory returns under a new ID. Its former record is omitted.
     `ignored_blockers` are the codes of restart blockers that the operator has repaired for the next start.
     """
     nodes = status.get("nodes") or ()
     if any("safe_to_stop" not in node for node in nodes):
+        _check_versions({node["hostname"]: node.get("version") or "" for node in nodes})
+        raise RollFailed("The server does not report which nodes are safe to stop. Restart the nodes manually.")
+    running = {(node["hostname"], node["api_address"]) for node in nodes if _is_reachable(node)}
+    nodes = [node for node in nodes if _is_reachable(node) or (node["hostname"], node["api_address"]) not in running]
+    _check_versions({node["node_id"]: node["version"] for node in nodes})
+    return {node["node_id"]: _parse_member(_omit_blockers(node, ignored_blockers)) for node in nodes}
+
+
+def _check_versions(versions: Mapping[str, str]) -> None:
+    """Reject nodes before `RELEASE_MIN`. A node that has never reported has no version, and is accepted."""
+    old_nodes = [
+        f"{name} runs {match[1]}"
+        for name, version in versions.items()
+        if (match := _RELEASE.search(version)) and _parse_release(match[1]) < _parse_release(RELEASE_MIN)
+    ]
+    if old_nodes:
         raise RollFailed(
-            "The active node does not report which nodes are safe to stop, which needs Strongroom 0.6.0 or later."
-            " Restart the nodes manually."
+            f"Cannot restart the nodes one at a time: {', '.join(old_nodes)}, and this version works only with nodes"
+            f" of {RELEASE_MIN} or later. First upgrade all nodes to {RELEASE_MIN} with that release's CLI, or stop"
+            " all nodes and start them with this version."
         )
-    members = [_parse_member(_omit_blockers(node, ignored_blockers)) for node in nodes]
-    running = {(member.hostname, member.api_address) for member in members if member.is_reachable}
-    return {
-        member.node_id: member
-        for member in members
-        if member.is_reachable or (member.hostname, member.api_address) not in running
-    }
+
+
+def _parse_release(release: str) -> list[int]:
+    return [int(number) for number in release.split(".")]
+
+
+def _is_reachable(node: Body) -> bool:
+    # The disk status expires ten seconds after an echo. Without `last_echo`, it is from an earlier term.
+    return bool(node["active_node"] or (node["disk_status"] is not None and node["last_echo"]))
 
 
 def _omit_blockers(node: Body, codes: Collection[str]) -> Body:
@@ -78,10 +103,6 @@ def _omit_blockers(node: Body, codes: Collection[str]) -> Body:
     blockers = set(node.get("restart_blockers") or ())
     if blockers.isdisjoint(codes):
         return node
-    if "others_can_serve" not in node:
-        raise RollFailed(
-            "-ignore-blocker needs an active node of a later release than 0.8.0. Restart the nodes manually."
-        )
     remaining = blockers.difference(codes)
     return {**node, "restart_blockers": remaining, "safe_to_stop": node["others_can_serve"] and not remaining}
 
@@ -105,10 +126,9 @@ def _parse_member(node: Body) -> Member:
         api_address=node["api_address"],
         cluster_address=node["cluster_address"],
         version=node["version"],
-        instance_id=node.get("instance_id") or "",
+        instance_id=node["instance_id"] or "",
         is_active=node["active_node"],
-        # The disk status expires ten seconds after an echo. Without `last_echo`, it is from an earlier term.
-        is_reachable=node["active_node"] or (node["disk_status"] is not None and last_echo is not None),
+        is_reachable=_is_reachable(node),
         is_safe_to_stop=node["safe_to_stop"],
         conditions=frozenset(node.get("conditions") or ()),
         lag_seconds=node["lag_seconds"] or 0,

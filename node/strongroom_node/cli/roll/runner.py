@@ -42,7 +42,6 @@ class RollRunner:
         self._is_shamir = is_shamir
         self._members: Members = {}
         self._sealed_nodes: set[str] = set()
-        self._has_warned_of_lock = False
         self._blocker_advice = ""
         self._progress = ProgressLine(context.streams.stderr)
 
@@ -54,7 +53,7 @@ class RollRunner:
                     self._progress.start_step(len(self.roll.completed) + 1, len(self._commands))
                     self._take_step(self._poll())
         finally:
-            if not self._cluster.release_lock() and _supports_lock(self._members):
+            if not self._cluster.release_lock():
                 command = f"{self._context.program} delete {LOCK_PATH}"
                 self._context.streams.print_stderr(f'The cluster may still be locked. "{command}" unlocks it.')
 
@@ -83,20 +82,11 @@ class RollRunner:
         """Acquire or renew the lock. Return why the request must be retried, or ""."""
         if not self._context.flags.get_bool("lock"):
             return ""
-        if not _supports_lock(self._members):
-            self._continue_without_lock()
-            return ""
         try:
             self._cluster.acquire_lock(2 * self._timeout_seconds)  # for the program, and the wait for its node
         except ClientError as error:
             return _summarize_error(error)
         return ""
-
-    def _continue_without_lock(self) -> None:
-        self._cluster.release_lock()  # at the end of a rollback, no node has the route
-        if not self._has_warned_of_lock:
-            self._has_warned_of_lock = True
-            self._print('Nodes of 0.6.0 cannot lock the cluster. Make sure that no other "operator roll" is running.')
 
     def _take_step(self, step: Step) -> None:
         restart = self.roll.restart
@@ -182,11 +172,6 @@ def run_program(context: Context, command: Sequence[str], timeout_seconds: float
             process.wait(TERMINATION_SECONDS_MAX)
         process.kill()
         process.wait()
-
-
-def _supports_lock(members: Members) -> bool:
-    """Return whether all running nodes have the route. It is as old as the instance ID."""
-    return all(member.instance_id for member in members.values() if member.is_reachable)
 
 
 def _summarize_error(error: ClientError) -> str:

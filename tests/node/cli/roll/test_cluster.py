@@ -48,26 +48,24 @@ def test_one_poll_finds_the_new_process_at_any_turn_of_round_robin(
         vault.add_response("GET", "sys/metrics", f"process_start_time_seconds {start_time}\n".encode())
     vault.add_response("GET", "sys/ha-status", {"nodes": nodes})
     vault.add_response("GET", "sys/seal-status", {"cluster_id": "first", "recovery_seal": True})
-    vault.add_response("GET", "sys/host-info", {"data": {"host": {"hostname": "x"}}})
+    vault.add_response("GET", "sys/host-info", {"data": {"node_id": "a", "host": {"hostname": "x"}}})
     monkeypatch.setattr(Roll, "decide", poll_once)
     monkeypatch.setattr(runner, "POLL_INTERVAL_SECONDS", 0)
-    outcome = strongroom("operator", "roll", "-yes", "/bin/true", "{node}")
+    outcome = strongroom("operator", "roll", "-yes", "-lock=false", "/bin/true", "{node}")
     assert f"proven: {is_proven}" in outcome.err
     assert ("have that hostname" in outcome.out) == has_warning
 
 
-@pytest.mark.parametrize("has_node_id", [True, False])
 @pytest.mark.parametrize(
     ("before", "after", "is_failing"),
     [("aacb", "acb", False), ("aacb", "ac", True), ("ac", "ac", False), ("b", "a", False), ("b", "", True)],
 )
-def test_node_must_return_to_a_load_balancer_that_used_it_beside_others(vault, has_node_id, before, after, is_failing):
+def test_node_must_return_to_a_load_balancer_that_used_it_beside_others(vault, before, after, is_failing):
     def route_to(names):
         vault.responses.clear()
         vault.add_response("GET", "sys/ha-status", {}, status=200 if names else 503)
         for name in names:
-            info = {"node_id": name} if has_node_id else {"host": {"hostname": f"host-{name}"}}
-            vault.add_response("GET", "sys/host-info", {"data": info})
+            vault.add_response("GET", "sys/host-info", {"data": {"node_id": name}})
 
     members = parse_members({"nodes": [describe_node(name, api_address=vault.address) for name in "abc"]})
     cluster = ClusterClient(SyncClient(Settings(address=vault.address)), members)

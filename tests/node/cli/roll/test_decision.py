@@ -124,12 +124,10 @@ def test_node_that_only_was_unreachable_has_not_restarted(instance_id):
     assert cluster.run(100).reason.startswith("b to restart")
 
 
-@pytest.mark.parametrize(("before", "after"), [(None, "first"), ("first", None)])
-def test_instance_id_that_only_one_active_node_reports_proves_nothing(before, after):
-    cluster = Simulation(instance_id=before)
+def test_instance_id_of_a_node_that_had_none_proves_nothing():
+    cluster = Simulation(instance_id=None)
     cluster.run_program("b")
-    cluster.active = "c"
-    cluster.nodes["b"]["instance_id"] = after
+    cluster.nodes["b"]["instance_id"] = "first"
     assert cluster.run().reason == "b to restart (sys/metrics shows no new process)"
 
 
@@ -248,15 +246,6 @@ def test_roll_stops_if_a_restarted_node_crashes_and_returns_before_its_status_ex
         cluster.run()
 
 
-def test_restarted_node_may_get_its_first_instance_id_from_an_upgraded_active_node():
-    cluster = Simulation(instance_id=None)
-    cluster.run_program("b")
-    cluster.nodes["b"]["version"] = "newer"
-    assert cluster.run() == Step(Action.REPORT_RESTARTED, "b")
-    cluster.nodes["b"]["instance_id"] = "second"
-    assert cluster.run() == Step(Action.RESTART, "c")
-
-
 def test_restart_blocker_holds_all_running_nodes_unless_its_node_is_skipped(cluster):
     cluster.nodes["a"] |= {"safe_to_stop": False, "restart_blockers": ["seal_unreachable"]}
     assert cluster.run().reason == "b to be safe to stop (a: active, seal_unreachable)"
@@ -307,13 +296,6 @@ def test_no_further_node_is_stopped_if_the_repair_of_an_ignored_blocker_is_wrong
     cluster.silent.add("b")
     with pytest.raises(RollFailed, match="Timed out waiting for b to start"):
         cluster.run(2 * TIMEOUT_SECONDS)
-
-
-def test_blocker_is_not_ignored_if_the_active_node_does_not_report_whether_the_others_can_serve():
-    cluster = create_blocked_cluster(BLOCKERS[0])
-    del cluster.nodes["b"]["others_can_serve"]
-    with pytest.raises(RollFailed, match="needs an active node of a later release"):
-        cluster.run()
 
 
 def test_restarted_node_must_respond_at_its_former_addresses(cluster):

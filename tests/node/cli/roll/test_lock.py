@@ -1,6 +1,5 @@
 """A second `operator roll` of the same cluster is rejected while the first one runs."""
 
-import os
 import signal
 
 import pytest
@@ -9,11 +8,7 @@ from support.samples.ha_status import describe_node
 from strongroom_node.cli.roll import runner
 from strongroom_node.cli.roll.cluster import LOCK_PATH, ClusterClient
 from strongroom_node.cli.roll.decision import Action, Restart, Roll, Step
-from strongroom_node.cli.roll.lock import lock_cluster
 from strongroom_node.cli.roll.members import RollFailed
-from strongroom_node.cli.roll.runner import RollRunner
-
-NEEDS_FLOCK = pytest.mark.skipif(os.environ.get("LAPTOP_PLATFORM") == "win32", reason="not applicable: needs flock")
 
 COMMAND = ("operator", "roll", "-yes", "/bin/true", "{node}")
 
@@ -22,35 +17,7 @@ COMMAND = ("operator", "roll", "-yes", "/bin/true", "{node}")
 def cluster(vault):
     nodes = [describe_node(name, active_node=name == "a", api_address=vault.address) for name in "abc"]
     vault.add_response("GET", "sys/ha-status", {"nodes": nodes})
-    set_cluster_id(vault, "first")
-
-
-def set_cluster_id(vault, cluster_id):
-    vault.responses.pop(("GET", "sys/seal-status"), None)
-    vault.add_response("GET", "sys/seal-status", {"cluster_id": cluster_id, "recovery_seal": True})
-
-
-@NEEDS_FLOCK
-@pytest.mark.parametrize(("cluster_id", "code"), [("first", 1), ("../second", 0)])
-def test_roll_excludes_another_of_the_same_cluster_until_it_ends(strongroom, vault, monkeypatch, cluster_id, code):
-    outcomes = []
-
-    def start_second_roll(_runner):
-        monkeypatch.setattr(RollRunner, "run", lambda _: None)
-        set_cluster_id(vault, cluster_id)
-        outcomes.append(strongroom(*COMMAND))
-
-    monkeypatch.setattr(RollRunner, "run", start_second_roll)
-    assert strongroom(*COMMAND).code == 0
-    assert [(each.code, 'Another "operator roll"' in each.err) for each in outcomes] == [(code, bool(code))]
-    assert strongroom(*COMMAND).code == 0
-
-
-@NEEDS_FLOCK
-def test_roll_warns_and_continues_without_a_writable_home_directory(strongroom, monkeypatch, tmp_path):
-    monkeypatch.setattr(RollRunner, "run", lambda _: None)
-    outcome = strongroom(*COMMAND, HOME=str(tmp_path / "missing"))
-    assert (outcome.code, "Cannot lock" in outcome.err) == (0, True)
+    vault.add_response("GET", "sys/seal-status", {"cluster_id": "first", "recovery_seal": True})
 
 
 @pytest.fixture
@@ -84,17 +51,6 @@ def test_roll_reports_a_lock_that_it_cannot_release(strongroom, vault, decisions
     assert '"vault delete sys/roll-lock" unlocks it' in strongroom(*COMMAND).err
 
 
-@pytest.mark.parametrize("is_running", [True, False])
-def test_roll_omits_the_lock_only_while_an_older_node_runs(strongroom, vault, decisions, is_running):
-    nodes = [describe_node(name, active_node=name == "a", api_address=vault.address) for name in "abc"]
-    nodes[2] |= {"instance_id": None, "disk_status": "ok" if is_running else None}
-    del vault.responses["GET", "sys/ha-status"]
-    vault.add_response("GET", "sys/ha-status", {"nodes": nodes})
-    vault.add_response("POST", LOCK_PATH, {})
-    assert ("cannot lock the cluster" in strongroom(*COMMAND).out) is is_running
-    assert any(LOCK_PATH in each.path for each in vault.requests) is not is_running
-
-
 def list_lock_methods(vault):
     return [each.method for each in vault.requests if LOCK_PATH in each.path]
 
@@ -115,31 +71,9 @@ def test_cluster_that_cannot_write_is_rolled_only_with_the_lock_disabled(strongr
     assert (len(decisions), list_lock_methods(vault)) == (1, [])
 
 
-def test_lock_is_retried_after_it_reaches_an_older_node_of_a_secondary(strongroom, vault, decisions):
-    vault.add_response("POST", LOCK_PATH, {"errors": ["path disabled in replication DR secondary mode"]}, status=400)
-    vault.add_response("POST", LOCK_PATH, {})
-    assert "decided" in strongroom(*COMMAND).err
-
-
 def test_step_is_chosen_from_a_status_that_is_newer_than_the_lock(strongroom, vault, decisions, free_lock):
     strongroom(*COMMAND)
     assert vault.paths()[-3:-1] == [f"POST {LOCK_PATH}", "GET sys/ha-status"]
-
-
-def test_rollback_releases_the_lock_as_soon_as_an_older_node_runs(strongroom, vault, free_lock, monkeypatch):
-    methods = []
-
-    def roll_back(*_):
-        methods.append(list_lock_methods(vault))
-        if len(methods) == 3:
-            raise RollFailed("stopped")
-        del vault.responses["GET", "sys/ha-status"]
-        vault.add_response("GET", "sys/ha-status", {"nodes": [describe_node("b", instance_id=None)]})
-        return Step(Action.WAIT)
-
-    monkeypatch.setattr(Roll, "decide", roll_back)
-    assert strongroom(*COMMAND).out.count("cannot lock the cluster") == 1
-    assert methods == [["POST"], ["POST", "DELETE"], ["POST", "DELETE"]]
 
 
 def test_lock_is_renewed_during_the_wait_for_key_holders(strongroom, vault, free_lock, monkeypatch):
@@ -185,9 +119,3 @@ def test_no_step_is_taken_while_only_the_configured_address_fails(strongroom, va
     vault.add_response("GET", "sys/ha-status", status=502)
     assert f"waiting for {vault.address} to respond (502" in strongroom(*COMMAND).err
     assert not decisions
-
-
-@NEEDS_FLOCK
-def test_other_users_cannot_open_the_lock_file(tmp_path):
-    with lock_cluster("first", str(tmp_path), warn=pytest.fail):
-        assert [file.stat().st_mode & 0o777 for file in tmp_path.glob(".strongroom-roll-*")] == [0o600]

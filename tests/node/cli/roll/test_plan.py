@@ -3,6 +3,7 @@
 import pytest
 from support.samples.ha_status import describe_node
 
+from strongroom_cluster.formats import PREVIOUS_RELEASE
 from strongroom_node.cli.roll.members import RollFailed, parse_members
 from strongroom_node.cli.roll.plan import build_commands
 
@@ -53,9 +54,35 @@ def test_former_record_of_a_replaced_pod_is_not_restarted():
     assert list(build(is_raft=False, c=former)) == ["b", "a"]
 
 
-def test_active_node_of_vault_or_an_early_release_is_rejected():
-    with pytest.raises(RollFailed, match=r"needs Strongroom 0\.6\.0"):
-        parse_members({"nodes": [{"hostname": "a", "active_node": True}]})
+@pytest.mark.parametrize(
+    ("version", "message"), [("1.21.0", "does not report which nodes"), ("1.15.2+strongroom.0.1.0", "a runs 0.1.0")]
+)
+def test_active_node_of_vault_or_an_early_release_is_rejected(version, message):
+    with pytest.raises(RollFailed, match=message):
+        parse_members({"nodes": [{"hostname": "a", "active_node": True, "version": version}]})
+
+
+@pytest.mark.parametrize("disk_status", ["ok", None])
+@pytest.mark.parametrize("release", ["0.8.0", "0.8.0.post20270104150802.gb33de1bf"])
+def test_node_before_the_previous_release_stops_the_roll_before_any_change(strongroom, vault, release, disk_status):
+    old_node = describe_node("c", version=f"1.21.0+strongroom.{release}.ent", disk_status=disk_status)
+    nodes = [describe_node("a", active_node=True), describe_node("b"), old_node]
+    vault.add_response("GET", "sys/ha-status", {"nodes": nodes})
+    vault.add_response("GET", "sys/seal-status", {"recovery_seal": True})
+    outcome = strongroom("operator", "roll", "-yes", "-skip=c", "/bin/true", "{node}")
+    assert (outcome.code, vault.paths()) == (1, ["GET sys/ha-status", "GET sys/seal-status"])
+    assert "c runs 0.8.0" in outcome.err
+    assert f"upgrade all nodes to {PREVIOUS_RELEASE} with that release's CLI, or stop all nodes" in outcome.err
+
+
+@pytest.mark.parametrize("release", ["0.9.0", "0.9.0.post20270105202433.g89529089", "0.10.0", "1.0.0", "unknown"])
+def test_node_of_the_previous_or_a_later_release_is_accepted(release):
+    assert list(parse_members({"nodes": [describe_node("a", version=f"1.21.0+strongroom.{release}.ent")]})) == ["a"]
+
+
+def test_version_in_the_former_record_of_a_replaced_pod_is_ignored():
+    former = describe_node("b", disk_status=None, version="1.21.0+strongroom.0.8.0.ent") | {"node_id": "c"}
+    assert list(parse_members({"nodes": [describe_node("b"), former]})) == ["b"]
 
 
 @pytest.mark.parametrize(
