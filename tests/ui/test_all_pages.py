@@ -124,6 +124,22 @@ def test_long_versions_names_and_addresses_break_no_other_word(open_tab, api):
     assert not problems
 
 
+@pytest.mark.parametrize(
+    ("current", "waiting_for", "is_next"), [(8, [], True), (8, ["the node b"], False), (9, [], False)]
+)
+def test_cluster_page_names_the_command_that_finalizes_an_upgrade(open_tab, api, current, waiting_for, is_next):
+    tab = open_tab()
+    storage_format = {"current": current, "latest": 9, "waiting_for": waiting_for, "rollback_possible": False}
+    status = {"nodes": build_long_nodes(), "storage_format": storage_format}
+    seal = api.send("GET", "sys/seal-status")[1] | {"storage_type": "postgresql"}
+    tab.page.route("**/v1/sys/seal-status", lambda route: route.fulfill(json=seal))
+    tab.page.route("**/v1/sys/leader", lambda route: route.fulfill(json={"has_leader": True}))
+    tab.page.route("**/v1/sys/ha-status*", lambda route: route.fulfill(json={"data": status}))
+    tab.log_in(api.token, "sys/ha-status")
+    tab.expect_text(f"(storage format {current})")
+    expect(tab.page.get_by_text("strongroom operator finalize-upgrade")).to_have_count(int(is_next))
+
+
 def test_labels_of_five_nodes_do_not_overlap_on_a_phone(open_tab, api):
     tab = open_tab(viewport={"width": 360, "height": 800})
     leader, standby, _ = build_long_nodes()

@@ -386,16 +386,16 @@ def test_members_prints_the_same_table_as_vault(strongroom, vault: FakeVault) ->
     )
 
 
-@pytest.mark.parametrize(("current", "rollback"), [(5, "possible to 0.5.0"), (6, "not possible")])
+@pytest.mark.parametrize(("current", "rollback"), [(8, "possible to 0.9.0"), (9, "not possible")])
 def test_members_reports_rollback_and_nodes_that_can_stop(strongroom, vault: FakeVault, current, rollback) -> None:
-    nodes = [{"node_id": name, "safe_to_stop": name == "b", "max_storage_format": 5} for name in "ab"]
-    storage_format = {"current": current, "latest": 6, "rollback_possible": current == 5, "rollback_version": "0.5.0"}
-    storage_format["waiting_for"] = ["max_storage_format on a"] if current == 5 else []
+    nodes = [{"node_id": name, "safe_to_stop": name == "b"} for name in "ab"]
+    storage_format = {"current": current, "latest": current, "waiting_for": []}
+    storage_format |= {"rollback_possible": current == 8, "rollback_version": "0.9.0"}
     vault.add_response("GET", "sys/ha-status", {"nodes": nodes, "storage_format": storage_format})
-    first, reason, last = strongroom("operator", "members", is_terminal=True).out.splitlines()[-3:]
-    assert first == f"Rollback: {rollback} (storage format {current})"
-    assert reason.endswith("waits for: max_storage_format on a" if current == 5 else "no effect on: a, b")
-    assert last == "Safe to stop now, one at a time: b"
+    assert strongroom("operator", "members", is_terminal=True).out.splitlines()[-2:] == [
+        f"Rollback: {rollback} (storage format {current})",
+        "Safe to stop now, one at a time: b",
+    ]
     rows = strongroom("operator", "members").out.splitlines()[2:]
     assert [row.removesuffix(rollback).split()[-1] for row in rows] == ["false", "true"]
     del vault.responses["GET", "sys/ha-status"]
@@ -404,19 +404,25 @@ def test_members_reports_rollback_and_nodes_that_can_stop(strongroom, vault: Fak
     assert "a may not return after a restart: reload_failed" in strongroom("operator", "members", is_terminal=True).out
 
 
-@pytest.mark.parametrize("reasons", [[], ["the node b"], ['the linked site "west" or its max_storage_format']])
-def test_members_warns_if_no_node_holds_the_format(strongroom, vault: FakeVault, reasons) -> None:
-    storage_format = {"current": 5, "latest": 6, "rollback_possible": True, "rollback_version": "0.5.0"}
+@pytest.mark.parametrize(
+    ("reasons", "line"),
+    [
+        ([], 'Next step: "vault operator finalize-upgrade", after which no rollback is possible'),
+        (["the node b"], "Format 9 waits for: the node b"),
+    ],
+)
+def test_members_names_the_next_step_of_an_upgrade(strongroom, vault: FakeVault, reasons, line) -> None:
+    storage_format = {"current": 8, "latest": 9, "rollback_possible": True, "rollback_version": "0.9.0"}
     body = {"nodes": [], "storage_format": storage_format | {"waiting_for": reasons}}
     vault.add_response("GET", "sys/ha-status", body)
-    assert "No node reports max_storage_format" in strongroom("operator", "members", is_terminal=True).out
+    assert strongroom("operator", "members", is_terminal=True).out.endswith(f"(storage format 8)\n{line}\n")
 
 
-def test_members_does_not_call_an_upgrade_final_that_keeps_the_format(strongroom, vault: FakeVault) -> None:
-    storage_format = {"current": 7, "latest": 7, "rollback_possible": True, "rollback_version": "0.7.0"}
+def test_members_names_no_next_step_at_the_latest_format(strongroom, vault: FakeVault) -> None:
+    storage_format = {"current": 8, "latest": 8, "rollback_possible": True, "rollback_version": "0.9.0"}
     vault.add_response("GET", "sys/ha-status", {"nodes": [], "storage_format": storage_format | {"waiting_for": []}})
     output = strongroom("operator", "members", is_terminal=True).out
-    assert output.endswith("Rollback: possible to 0.7.0 (storage format 7)\n")
+    assert output.endswith("Rollback: possible to 0.9.0 (storage format 8)\n")
     assert "Rollback:" not in strongroom("operator", "members").out
 
 

@@ -13,7 +13,7 @@ from support.harness.clusters.sites import running_sites
 from support.harness.clusters.ui_cluster import running_ui_cluster, submit_share, unseal_together, wait_for_new_leader
 from support.servers.databases.postgres import running_postgres
 
-from strongroom_cluster.formats import LATEST_FORMAT, RELEASES_BY_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_RELEASE
 
 SCHEDULE = {"interval": "24h", "storage_type": "local", "path_prefix": "daily", "local_max_space": "1GB"}
 HEALTHY = re.compile("^(Healthy|Loop stalls|Slow requests)$")  # a busy machine causes the last two
@@ -57,8 +57,7 @@ def test_cluster_page_shows_a_failover_and_three_browsers_unseal_the_old_leader(
     watcher.expect_text("if one more node fails: 2 of 3 voters healthy")
     watcher.expect_text("Failure tolerance: no node can fail")
     watcher.expect_text(f"Safe to stop now, one at a time: {node.name}")
-    rollback = f"possible to {release}" if (release := RELEASES_BY_FORMAT.get(LATEST_FORMAT)) else "not possible"
-    watcher.expect_text(f"Rollback: {rollback} (storage format {LATEST_FORMAT})")
+    watcher.expect_text(f"Rollback: possible to {PREVIOUS_RELEASE} (storage format {LATEST_FORMAT})")
     watcher.check_accessibility()
     cluster.start(node)
     tabs = [open_tab(node.address, bypass_csp=not number) for number in range(3)]

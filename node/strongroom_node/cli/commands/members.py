@@ -39,7 +39,7 @@ _REPLICA_FAULTS: Final = frozenset({"corrupt", "disputed", "unreadable"})
 def _print_leader_changes(context: Context) -> int:
     changes = context.call("", "GET", "sys/ha-status", query={"leader_changes": "true"}).data().get("leader_changes")
     if changes is None:
-        raise CommandFailed("The active node's version does not record leader changes.")
+        raise CommandFailed("The server does not record leader changes.")
     if context.format != "table":
         return print_value(context, changes)
     rows = [[f"{change['time'][:19]}Z", change["node_id"], change["previous_node_id"] or ""] for change in changes]
@@ -55,7 +55,7 @@ def _list_members(context: Context) -> int:
         return print_value(context, body)
     nodes = body.get("nodes")
     members = [node for node in nodes if isinstance(node, dict)] if isinstance(nodes, list) else []
-    storage_format = body.get("storage_format")  # Vault and earlier releases do not report it
+    storage_format = body.get("storage_format")  # Vault does not report it
     states = _find_abnormal_states(context, members)
     _warn_of_unhealthy_nodes(context, members, states)
     if context.streams.stdout.isatty():
@@ -68,7 +68,7 @@ def _list_members(context: Context) -> int:
     rows = [
         ["" if node.get(key) is None else format_go_value(node[key]) for key in columns.values()] for node in members
     ]
-    if any("disk_status" in node for node in members):  # Vault and earlier releases report neither disk nor lag
+    if any("disk_status" in node for node in members):  # Vault reports neither disk nor lag
         columns |= {"Disk": "", "Lag": ""}
         rows = [[*row, _format_disk(node), _format_lag(node)] for row, node in zip(rows, members, strict=True)]
     if storage_format and members:  # as columns, because scripts take every line for a node
@@ -92,7 +92,7 @@ def _get_name(node: dict[str, Any]) -> str:
 def _find_abnormal_states(context: Context, members: list[dict[str, Any]]) -> dict[str, str]:
     """Return the state of each node that is unreachable, sealed or lagging, by its name."""
     standbys = [node for node in members if "disk_status" in node and not node.get("active_node")]  # not Vault's
-    problems = look_up_problems(context) if any("conditions" in node for node in standbys) else None  # after 0.6.0
+    problems = look_up_problems(context) if standbys else None
     if problems is None:  # the active node discards a node's disk status ten seconds after its last echo
         return {_get_name(node): "unreachable" for node in standbys if node["disk_status"] is None}
     return {each["node"]: _STATES_BY_PROBLEM[each["code"]] for each in problems if each["code"] in _STATES_BY_PROBLEM}
@@ -130,11 +130,8 @@ def _print_upgrade_status(
     lines = ["", f"Rollback: {_format_rollback(storage_format)} (storage format {current})"]
     if storage_format["waiting_for"]:
         lines.append(f"Format {storage_format['latest']} waits for: {', '.join(storage_format['waiting_for'])}")
-    is_held = any(reason.startswith("max_storage_format") for reason in storage_format["waiting_for"])
-    if current < storage_format["latest"] and not is_held:
-        lines.append("No node reports max_storage_format: the upgrade is final once all nodes run this release.")
-    if late := [node["node_id"] for node in members if (node["max_storage_format"] or current) < current]:
-        lines.append(f"max_storage_format cannot lower the format, and has no effect on: {', '.join(late)}")
+    elif current < storage_format["latest"]:
+        lines.append(f'Next step: "{context.program} operator finalize-upgrade", after which no rollback is possible')
     if members:
         safe = ", ".join(node["node_id"] for node in members if node["safe_to_stop"])
         lines.append(f"Safe to stop now, one at a time: {safe or 'none'}")

@@ -26,7 +26,7 @@ const formatDisk = ({ disk_free_bytes: bytes }) => (bytes == null ? "unknown" : 
 // A sealed node looks unreachable, and its own UI unseals it.
 const Address = ({ api_address: address }) => NodeLink({ address, path: "sys/ha-status" });
 
-// Between releases, a version also has a time and a hash: 0.4.0.post20261229104553.src511b3abc.
+// Between releases, a version also has a time and a hash: 0.9.0.post20270105104553.src511b3abc.
 function Version({ version = "" }) {
 	const own = version.replace(/^.*strongroom\.|\.ent$/g, "");
 	const short = own.replace(/\.post\d+(?:\.(?:g|src)([0-9a-f]{7}))?.*/, (_, hash = "") => `+${hash}`);
@@ -70,8 +70,10 @@ function Maintenance({ nodes, storageFormat: format }) {
 			.filter((node) => node.restart_blockers?.length)
 			.map((node) => Line(`${node.name} may not return after a restart`, node.restart_blockers.join(", "))),
 		Line("Rollback", `${rollback} (storage format ${format.current})`),
-		format.waiting_for.length > 0 &&
-			Line(`Format ${format.latest} waits for`, formatNodesIn(format.waiting_for.join(", "))),
+		format.waiting_for.length > 0
+			? Line(`Format ${format.latest} waits for`, formatNodesIn(format.waiting_for.join(", ")))
+			: format.current < format.latest &&
+					Line("Next step", '"strongroom operator finalize-upgrade", after which no rollback is possible'),
 	);
 }
 
