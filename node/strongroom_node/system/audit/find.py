@@ -106,7 +106,7 @@ async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse
         result = await _search_locally(core, msgspec.msgpack.decode(payload, type=SearchQuery))
     except (msgspec.DecodeError, RequestError, StorageError) as error:
         result = SearchResult(error=f"the search failed: {type(error).__name__}")
-    result = msgspec.structs.replace(result, has_namespaces=True)
+    result = msgspec.structs.replace(result, has_namespaces=True)  # required by release 0.9.0
     return ForwardedResponse({KIND_FIELD: PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
 
 
@@ -138,23 +138,20 @@ def _find_unused_until(core: "Core", device_path: str) -> float:
 
 
 def _list_uncovered(result: SearchResult, query: SearchQuery) -> tuple[UncoveredPeriod, ...]:
-    """Return the periods that a node reported, or derive them if it failed or runs an older version."""
-    if result.uncovered is not None or result.position:
-        return result.uncovered or ()
-    reason = result.error or "the node runs an older version, which does not search rotated files"
-    return clip_periods([UncoveredPeriod(None, result.searched_from or None, reason)], query.start_time, query.end_time)
+    """Return the periods that a node reported, or the whole query's if its search failed."""
+    if result.uncovered is not None:
+        return result.uncovered
+    return clip_periods([UncoveredPeriod(None, None, result.error)], query.start_time, query.end_time)
 
 
 async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
     try:
         response = await peer.send({KIND_FIELD: PEER_REQUEST_KIND}, msgspec.msgpack.encode(query), PEER_TIMEOUT_SECONDS)
         if response.header.get(KIND_FIELD) == PEER_REQUEST_KIND:
-            result = msgspec.msgpack.decode(response.payload, type=SearchResult)
-            if result.has_namespaces:  # false if the peer runs an older version
-                return result
+            return msgspec.msgpack.decode(response.payload, type=SearchResult)
     except (ForwardRejected, ForwardOutcomeUnknown, msgspec.DecodeError):
         pass
-    return SearchResult(error="the node is unreachable, sealed or running an older version")
+    return SearchResult(error="the node is unreachable or sealed")
 
 
 async def _merge_results(
@@ -192,9 +189,7 @@ async def _merge_results(
             {"node_id": node_id, "searched_from": result.searched_from or None, "error": result.error}
             for node_id, result in results.items()
         ],
-        "remaining_bytes": sum(
-            results[node_id].remaining_bytes or offset for node_id, (_, offset) in positions.items()
-        ),
+        "remaining_bytes": sum(results[node_id].remaining_bytes for node_id in positions),
         "next": base64.urlsafe_b64encode(msgspec.msgpack.encode(positions)).decode() if positions else "",
     }
 

@@ -22,7 +22,6 @@ NodePeriod = tuple[str, UncoveredPeriod]
 _FORMER_MEMBER: Final = "the node is not a member of this cluster, so its files were not searched"
 _MISSING_CHAIN: Final = "the node wrote records that its files lack; its machine or the device may have been replaced"
 _REJOINED: Final = "the node left the cluster and rejoined, and its files have no records from before"
-_OLDER_NODE: Final = "the node runs an older version, which overlooks moved mounts and replaced machines"
 _MOVED_SECRET: Final = "a secret was moved, copied, imported or restored then; search its previous path or server too"
 _DEPARTED_SECRET: Final = "a secret was moved away then; search its new path too"
 
@@ -55,11 +54,6 @@ def list_cluster_periods(
     arrival_time = 0.0 if secret is None else secret.at_path_since / MICROSECONDS
     if arrival_time:
         periods.append(("", build_period(0, arrival_time, _MOVED_SECRET)))
-    periods += [
-        (node_id, build_period(0, 0, _OLDER_NODE))
-        for node_id, result in results.items()
-        if result.origin is None and result.uncovered is not None
-    ]
     if ends or not stamps or first.number > 1:
         return periods
     created = patterns.mount_created if secret is None else secret.created / MICROSECONDS

@@ -6,11 +6,9 @@ from support.harness.audit import run_audited_node, wait_for_entries
 from support.harness.kv_tools import build_policy, create_token
 from support.harness.namespaces import create_namespaces, request_in
 
-from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.audit import search
 from strongroom_node.audit.anchors import ReportedLink
 from strongroom_node.audit.files.coverage import format_time
-from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.namespaces.names import DEPTH_MAX
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.request import Operation
@@ -139,12 +137,10 @@ async def test_search_and_offboarding_report_read_rotated_files_and_report_a_del
     assert (await node.request("read", f"sys/offboard/{entity_id}")).data["uncovered"] == [period]
 
 
-@pytest.mark.parametrize(
-    ("result", "reason"), [(search.SearchResult(), "older version"), (search.SearchResult(error="sealed"), "sealed")]
-)
-def test_period_of_an_older_or_failed_node_is_uncovered(result, reason):
-    [period] = audit_find._list_uncovered(result, search.SearchQuery("file/", ("*",), 1, 0, 1))
-    assert reason in period.reason
+def test_period_of_a_failed_node_is_uncovered():
+    query = search.SearchQuery("file/", ("*",), 1, 0, 1)
+    [period] = audit_find._list_uncovered(search.SearchResult(error="sealed"), query)
+    assert period.reason == "sealed"
 
 
 async def test_denied_kv_subpath_of_a_secret_is_reported_in_a_warning(node):
@@ -154,18 +150,16 @@ async def test_denied_kv_subpath_of_a_secret_is_reported_in_a_warning(node):
     assert response.warnings == ['secret/destroy/db was not searched, because the token has "deny" on it.']
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-async def test_entries_from_an_older_node_without_namespace_support_are_not_used(node, monkeypatch, is_older):
+async def test_result_of_a_peer_has_the_field_that_the_previous_release_requires(node, monkeypatch):
     class FakePeer:
         async def send(self, _header, payload, _timeout):
-            result = msgspec.msgpack.decode((await audit_find.handle_peer_request(node.core, payload)).payload)
-            if is_older:
-                del result["has_namespaces"]
-            return ForwardedResponse({KIND_FIELD: audit_find.PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
+            response = await audit_find.handle_peer_request(node.core, payload)
+            assert msgspec.msgpack.decode(response.payload)["has_namespaces"]
+            return response
 
     monkeypatch.setattr(type(node.core.cluster), "list_peers", lambda _: {"peer": FakePeer()})
     errors = {one["node_id"]: one["error"] for one in (await find(node, "secret/db"))["nodes"]}
-    assert ("older version" in errors["peer"]) == is_older
+    assert errors["peer"] == ""
 
 
 @pytest.mark.parametrize(

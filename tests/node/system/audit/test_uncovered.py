@@ -75,10 +75,6 @@ def test_machine_without_an_anchor_is_uncovered_until_its_departure(first, node_
     assert ends == ([(node_id, format_time(end))] if end else [])
 
 
-def test_node_of_the_previous_release_is_uncovered():
-    assert list_ends(None, {}) == [("n1", None)]
-
-
 @pytest.mark.parametrize(("is_anchored", "reason"), [(True, "its files lack"), (False, "no earlier records")])
 @pytest.mark.parametrize("device", ["file", "renamed"])
 async def test_search_without_a_start_reports_the_time_before_a_new_log(tmp_path, device, is_anchored, reason):
