@@ -110,12 +110,12 @@ class SearchResult(msgspec.Struct, frozen=True):
     position: ScanPosition | None = None
     error: str = ""
     has_namespaces: bool = False
-    """False if the node runs an older version, which reports every request as being in the root namespace."""
+    """True in every response to a peer, because release 0.9.0 discards a result without it."""
     uncovered: tuple[UncoveredPeriod, ...] | None = None
-    """None if the search failed, or if the node runs release 0.5.0, which searches only its current file."""
+    """None if the search failed."""
     remaining_bytes: int = 0
     origin: LogOrigin | None = None
-    """None if the search failed, or if the node runs release 0.6.0, which also ignores `mount_points`."""
+    """None if the search failed."""
     candidates: tuple[Access, ...] = ()
     """Operations on share links that match only if their unknown mount is one of `mount_points`."""
 
