@@ -188,12 +188,12 @@ class _WatchBatch:
             else:
                 self._is_supported = True
                 if self._tracks_access:  # before the token's lookup, which an outage can delay
-                    self._apply_access(entries, result, started_at)
+                    self._apply_access(entries, result)
                 # Check the token before applying the result, because a revoked token would explain all denials.
                 if _DENIED not in result["refused"].values() or tokens is None or await tokens.check_token(token):
                     self._apply(entries, result, started_at)
         except ClientError as error:
-            self._handle_failure(entries, error, started_at)
+            self._handle_failure(error, started_at)
         self._request_outdated.set()
 
     async def _send(self, entries: Sequence[WatchEntry], token: str) -> Body:
@@ -229,20 +229,18 @@ class _WatchBatch:
                 entry.index = None
                 entry.notify()
 
-    def _apply_access(self, entries: Sequence[WatchEntry], result: Body, started_at: float) -> None:
+    def _apply_access(self, entries: Sequence[WatchEntry], result: Body) -> None:
         has_ended = str(result.get("ended")).startswith(_ACCESS_END_REASONS)
         self._discard_indexes([entry for entry in entries if has_ended or result["refused"].get(entry.name) == _DENIED])
         expiries = result.get("expiries")
         server_time = result.get("time")
+        if not isinstance(expiries, dict) or not isinstance(server_time, int):  # the request had only leases
+            return
         for entry in entries:
-            if isinstance(expiries, dict) and isinstance(server_time, int):
-                if isinstance(expiry := expiries.get(entry.name), int):
-                    remaining_seconds = expiry - server_time - _EXPIRY_MARGIN_SECONDS if expiry else math.inf
-                    entry.reported_expiry = expiry
-                    entry.access_expires_at = self._clock.monotonic() + remaining_seconds
-            elif (entry.access_expires_at or math.inf) + 2 * _EXPIRY_MARGIN_SECONDS < started_at:
-                # A node of release 0.6.0 reports no renewal, but has checked the access after its expiry.
-                entry.reported_expiry = entry.access_expires_at = None
+            if isinstance(expiry := expiries.get(entry.name), int):
+                remaining_seconds = expiry - server_time - _EXPIRY_MARGIN_SECONDS if expiry else math.inf
+                entry.reported_expiry = expiry
+                entry.access_expires_at = self._clock.monotonic() + remaining_seconds
 
     def _apply(self, entries: Sequence[WatchEntry], result: Body, started_at: float) -> None:
         now, has_changes = self._clock.monotonic(), bool(result.get("expiries"))
@@ -269,16 +267,10 @@ class _WatchBatch:
         else:
             self._back_off(started_at)
 
-    def _handle_failure(self, entries: Sequence[WatchEntry], error: ClientError, started_at: float) -> None:
-        now = self._clock.monotonic()
+    def _handle_failure(self, error: ClientError, started_at: float) -> None:
         if not isinstance(error, RequestFailed) or error.is_transient:
             self._on_error("watch", error)
             self._back_off(started_at, error)
-        elif error.status == 400 and any(entry.is_lease for entry in entries):
-            for entry in entries:  # an older node, which watches only paths
-                if entry.is_lease:
-                    entry.excluded_until = now + WAIT_SECONDS
-                    entry.fall_back()
         elif self._tracks_access and self._is_supported:  # access can return without a login
             self._back_off(started_at, error)
         else:

@@ -124,13 +124,6 @@ async def test_rejected_paths_are_dropped_from_the_watch_and_a_denied_one_is_ret
     assert (a.is_watched, denied.is_watched, plain.is_watched) == (True, True, False)
 
 
-async def test_a_node_that_cannot_watch_leases_still_watches_paths(scripted, watcher):
-    scripted.script(WATCH, fail(400, "leases cannot be watched"), result({"a": 5}), hang)
-    lease, path = watcher.watch_lease("db/1"), watcher.watch_path("a")
-    await path.wait()
-    assert (lease.is_watched, path.is_watched, "leases" in scripted.requests[1].json) == (False, True, False)
-
-
 async def test_a_disabled_watcher_only_polls(scripted, session, clock, start):
     watcher = Watcher(session, poll_seconds=100, enabled=False)
     start(watcher.run())

@@ -77,5 +77,5 @@ def _wait_for_decision(client: SyncClient, pending_request: PendingRequest) -> N
 
 
 def format_participant(participant: dict[str, str]) -> str:
-    """Return the name of an approver or denier. Release 0.5.0 sends only the entity's name."""
+    """Return the name of an approver or denier. Vault sends only the entity's name."""
     return participant.get("entity_display_name") or participant["entity_name"]

@@ -157,7 +157,7 @@ async function transmit(request) {
 
 function decodeResponse(request, response, text) {
 	if (response.type === "opaqueredirect")
-		throw new APIError(307, "A standby forwards files only once all nodes are upgraded. Use the CLI.", request);
+		throw new APIError(307, "The request was redirected, which the UI does not follow. Use the CLI.", request);
 	const status = response.headers.has("Preference-Applied") ? 404 : response.status;
 	const body = text && isJSON(response) ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
 	const warning = status === 204 && response.headers.get("X-Strongroom-Warning");

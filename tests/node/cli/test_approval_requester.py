@@ -8,7 +8,7 @@ from strongroom_node.cli.commands.approval import _format_requester
 @pytest.mark.parametrize(
     ("fields", "expected"),
     [
-        ({}, "token"),  # the response of an older server
+        ({}, "token"),  # Vault's response
         ({"is_requester_unknown": True}, "token (unknown requester)"),
         (
             {"request_creators": [{"id": "1", "name": "bob"}, {"id": "2", "name": ""}]},

@@ -170,8 +170,8 @@ def test_repaired_defect_is_reported_for_an_hour(backup, vault, age_minutes, cod
     assert backup("status").code == code
 
 
-def test_relative_directory_is_not_good_on_a_server_that_does_not_report_its_location(backup, vault):
-    prepare_schedule(vault, config=CONFIG | {"path_prefix": "daily"})
+def test_relative_directory_is_not_good_in_the_storage_directory(backup, vault):
+    prepare_schedule(vault, {"in_storage_directory": True}, config=CONFIG | {"path_prefix": "daily"})
     assert backup("status").code == 3
 
 

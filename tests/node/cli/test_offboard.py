@@ -16,12 +16,14 @@ HOLDINGS = {
     "requests": 0,
     "approvals": 0,
 }
-PLAN = {"entity_id": "e1", "name": "ann", "state": "none", "is_self": False, "holdings": HOLDINGS}
+PLAN = {"entity_id": "e1", "display_name": "ann", "state": "none", "is_self": False, "holdings": HOLDINGS}
 REPORT = {
     "next_steps": ["Rotate 1 secret that they know."],
     "secrets_to_rotate": [{"path": "kv/data/\x1bdb", "last_time": "2030-01-02T03:04:05Z", "updated_time": None}],
     "surviving_credentials": [],
+    "requests_to_review": [],
     "limitations": ["No audit device."],
+    "uncovered": [],
 }
 
 

@@ -35,7 +35,7 @@ class ScriptedBrowser:
         return bool(self.fields)
 
     def _post(self, link):
-        for fields in ({"state": "other", "assertion": "forged"}, {"state": link["state"], **self.fields}):
+        for fields in ({"state": "other", "credential": "forged"}, {"state": link["state"], **self.fields}):
             connection = http.client.HTTPConnection("127.0.0.1", int(link["port"]))
             connection.request("POST", passkey.CALLBACK_PATH, urlencode(fields))
             connection.getresponse().read()
@@ -92,7 +92,7 @@ def test_login_without_a_passkey_uses_the_other_method_or_explains_how_to_enroll
 
 @pytest.mark.parametrize(
     ("fields", "message"),
-    [({}, "within five minutes"), ({"error": "canceled"}, "canceled"), ({"assertion": "a,b:1"}, "canceled")],
+    [({}, "within five minutes"), ({"error": "canceled"}, "canceled"), ({"credential": "a,b:1"}, "canceled")],
 )
 def test_login_fails_without_an_assertion(strongroom, vault, browser, monkeypatch, fields, message):
     require_login_mfa(vault, PASSKEY)
@@ -124,14 +124,13 @@ def command(request, vault):
 
 
 @pytest.mark.guarantee(label="G37")
-@pytest.mark.parametrize("field", ["credential", "assertion"])
 @pytest.mark.parametrize("signed_origin", [ORIGIN, "http://real.localhost:8200", "http://localhost:82000"])
 def test_assertion_reaches_only_the_server_at_whose_origin_it_was_signed(
-    strongroom, vault, browser, command, field, signed_origin
+    strongroom, vault, browser, command, signed_origin
 ):
     add_challenge(vault)
     assertion = SoftwarePasskey(signed_origin).get(OPTIONS)
-    browser.fields = {field: assertion}
+    browser.fields = {"credential": assertion}
     outcome = strongroom(*command)
     is_sent = any(assertion in f"{request.body}{request.headers}" for request in vault.requests)
     is_honest = signed_origin == ORIGIN

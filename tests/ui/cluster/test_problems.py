@@ -70,7 +70,7 @@ def test_note_is_listed_below_the_health_status_and_leaves_the_cluster_healthy(o
 
 
 @pytest.mark.parametrize(
-    ("status", "reason"), [(404, "an earlier version"), (403, 'needs "read"'), (500, "it broke"), (0, "no response")]
+    ("status", "reason"), [(404, "does not list them"), (403, 'needs "read"'), (500, "it broke"), (0, "no response")]
 )
 def test_failed_request_is_shown_as_unknown_until_one_succeeds(tab, api, status, reason):
     serve(tab, PROBLEMS, describe_problems())

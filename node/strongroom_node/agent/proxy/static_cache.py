@@ -154,8 +154,6 @@ class StaticSecretCache:
         if self._clock.monotonic() >= entry.deleted_at:
             return False
         fresh_until = max(entry.fetched_at, entry.subscription.last_open_at)
-        if entry.subscription.access_expires_at is None:  # an older server's watch can outlast a policy's expiry
-            fresh_until = min(fresh_until, entry.fetched_at + self._age_seconds_max)
         return self._outage_policy.may_serve(entry.key.token, fresh_until)
 
     def _lookup_stale(self, entry: Entry) -> Response | None:

@@ -67,7 +67,7 @@ def read_config(context: Context, name: str) -> Body:
 
 
 def read_status(context: Context, name: str, *, check: bool = False) -> Body:
-    """Return a schedule's status. With `check`, a server after 0.8.0 first checks the stored objects again."""
+    """Return a schedule's status. With `check`, the server first checks the stored objects again."""
     query = {"check": "true"} if check else {}
     if (status := _read_optional(context, f"Error reading the status of {name}", STATUS_PATH + name, query)) is None:
         raise CommandFailed(f'The schedule "{name}" was deleted')

@@ -54,7 +54,7 @@ def is_paused(status: Body) -> bool:
 
 def assess_schedule(name: str, config: Body, status: Body, drill_problem: str, now: float) -> Body:
     """Return the report of one schedule. `now` is in Unix seconds, and `drill_problem` is "" if no drill failed."""
-    problems = list(dict.fromkeys(filter(None, (*_list_problems(config, status, now), drill_problem))))
+    problems = list(dict.fromkeys(filter(None, (*_list_problems(status, now), drill_problem))))
     recovery_result = status.get("recovery_result")
     is_recoverable = recovery_result == GOOD and not drill_problem
     if is_recoverable:
@@ -78,8 +78,8 @@ def combine_results(reports: Iterable[Body]) -> str:
     return max((str(report["result"]) for report in reports), key=_RESULTS_BY_SEVERITY.index, default=BAD)
 
 
-def _list_problems(config: Body, status: Body, now: float) -> Iterator[str]:
-    yield status.get("recovery_error", "this server's version does not check its backups")
+def _list_problems(status: Body, now: float) -> Iterator[str]:
+    yield status.get("recovery_error", "this server does not check its backups")
     if is_paused(status):
         yield f"{status['last_snapshot_error']}, which `operator activate` ends"
     elif error := status["last_snapshot_error"]:
@@ -97,8 +97,7 @@ def _list_problems(config: Body, status: Body, now: float) -> Iterator[str]:
     )
     if is_defect_recent and status["last_defect"] != status["recovery_error"]:
         yield f"a defect was found at {status['last_defect_time']}: {status['last_defect']}"
-    is_relative = config["storage_type"] == LOCAL and not config["path_prefix"].startswith("/")
-    if status.get("in_storage_directory", is_relative):  # 0.8.0 lacks the field
+    if status.get("in_storage_directory"):
         yield _IN_STORAGE_DIRECTORY
 
 

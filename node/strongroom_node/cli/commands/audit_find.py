@@ -17,8 +17,6 @@ from strongroom_node.cli.times import parse_time_flag
 PAGE_ENTRIES_MAX: Final = 1000
 """Maximum number of entries that the server returns per node in one response."""
 
-_OLDER_SERVER: Final = "the server runs an older version, which does not search rotated files"
-
 
 def _find_entries(context: Context) -> int:
     flags = context.flags
@@ -73,13 +71,12 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
                 progress.clear()
                 print_response_warnings(context, response)
             data = response.data()
-            hidden_count += data.get("hidden", 0)
-            remaining_bytes = data.get("remaining_bytes", 0)
+            hidden_count += data["hidden"]
+            remaining_bytes = data["remaining_bytes"]
             total_bytes = total_bytes or remaining_bytes
             entries |= {(entry["time"], entry["request_id"]): entry for entry in data["entries"]}
             nodes |= {node["node_id"]: node for node in data["nodes"]}
-            older_server = {"node_id": "", "from": body["from"] or None, "to": None, "reason": _OLDER_SERVER}
-            uncovered += [row for row in data.get("uncovered", [older_server]) if row not in uncovered]
+            uncovered += [row for row in data["uncovered"] if row not in uncovered]
             cursor = data["next"]
             if not cursor or (
                 limit
@@ -127,8 +124,8 @@ def _print_entries(
 
 
 def _format_entry(entry: dict[str, Any]) -> list[str]:
-    caller = entry.get("caller", entry["display_name"])  # an older server has no `caller`
-    if entry.get("shared_at") and entry["operation"] != "share":
+    caller = entry["caller"]
+    if entry["shared_at"] and entry["operation"] != "share":
         caller += f" (shared by {entry['shared_by']} at {entry['shared_at'][:19]}Z)"
     result = "denied" if not entry["allowed"] else "failed" if entry["error"] else "ok"
     return [f"{entry['time'][:19]}Z", entry["operation"], entry["path"], caller, entry["remote_address"], result]

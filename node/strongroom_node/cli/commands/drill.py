@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from strongroom_client.common.durations import SECOND
-from strongroom_client.errors import APIError, ClientError
+from strongroom_client.errors import ClientError
 from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.backups.api import MARKER_PATH
@@ -257,11 +257,8 @@ def _remove_drill_mount(context: Context, client: SyncClient, drill: Body) -> No
     """Remove the temporary mount, or report when the cluster will remove it."""
     try:
         client.call("DELETE", API_PATH)
-    except ClientError as error:
-        if isinstance(error, APIError) and error.status == 404:  # a node of an older release has taken over
-            hint = f'Remove it with "{context.program} secrets disable {drill["mount"]}".'
-        else:
-            hint = f"The cluster removes it at {drill['expire_time']}."
+    except ClientError:
+        hint = f"The cluster removes it at {drill['expire_time']}."
         context.streams.print_stderr(f"WARNING! The temporary mount {drill['mount']} could not be removed yet. {hint}")
 
 

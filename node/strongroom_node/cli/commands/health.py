@@ -54,7 +54,7 @@ def fetch_problems(client: SyncClient) -> list[Entry]:
     public: list[Entry] = []
     remedy = nodes.NO_RESPONSE.remedy
     try:
-        with suppress(APIError, DryRun):  # an earlier version lacks this path, and no policy needs it
+        with suppress(APIError, DryRun):  # Vault lacks this path, and no policy needs it
             public = client.call("GET", "sys/problems/public").data().get("problems", [])
         remedy = _LATE_RESPONSE_REMEDY
         reason = "this node cannot check a token"
@@ -70,7 +70,7 @@ def fetch_problems(client: SyncClient) -> list[Entry]:
             return [nodes.NO_RESPONSE.report(" ".join(error.errors) or str(error.status)).describe()]
         reason = {
             403: 'run "strongroom login" with a token that has "read" on sys/problems in the root namespace',
-            404: "the server's version or this namespace has no sys/problems",
+            404: "this server or namespace has no sys/problems",
         }.get(error.status, " ".join(error.errors))
     except ClientError as error:
         return [*public, nodes.NO_RESPONSE.report(str(error)).describe() | {"remedy": remedy}]

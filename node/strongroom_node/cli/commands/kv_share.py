@@ -105,7 +105,7 @@ def _read_values(context: Context, kv: KVPath) -> dict[str, str]:
 
 
 def _wrap_values(context: Context, kv: KVPath, values: dict[str, Any]) -> Body:
-    """Wrap values. An older node cannot record their source, and none does if the read needs approval or MFA."""
+    """Wrap values. Vault cannot record their source, and neither can Strongroom if the read needs approval or MFA."""
     ttl = format_duration(context.flags.get_int("ttl"))
     body = {"path": build_data_path(kv), "data": values, "ttl": ttl}
     try:

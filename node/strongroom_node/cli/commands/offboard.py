@@ -86,10 +86,6 @@ def _fetch_plan(context: Context, path: str, *, has_report: bool) -> Body:
         return context.call("Error reading the plan", "GET", path, query={"report": str(has_report).lower()}).data()
 
 
-def _get_name(plan: Body) -> str:
-    return str(plan.get("display_name") or plan["name"])  # release 0.7.0 has only the latter
-
-
 def _list_steps(plan: Body) -> list[str]:
     def list_counts(nouns: dict[str, str]) -> str:
         counts = plan["holdings"]
@@ -98,7 +94,7 @@ def _list_steps(plan: Body) -> list[str]:
         )
 
     return [
-        f"Disable the entity {_get_name(plan)} ({plan['entity_id']})",
+        f"Disable the entity {plan['display_name']} ({plan['entity_id']})",
         f"Revoke {list_counts(_REVOKED_KINDS)}, and all batch tokens; enabling the entity does not restore them",
         f"Withdraw {list_counts(_WITHDRAWN_KINDS)}",
     ]
@@ -118,7 +114,7 @@ def _apply_plan(context: Context, path: str, plan: Body) -> int:
     print_response_warnings(context, response)
     exit_code = PENDING if state == "revoking" else OK
     if context.format == "table":
-        name = escape_controls(_get_name(plan))
+        name = escape_controls(plan["display_name"])
         context.streams.print_line(
             f"{name} is disabled, and the server continues to revoke."
             if state == "revoking"
@@ -134,7 +130,7 @@ def _apply_plan(context: Context, path: str, plan: Body) -> int:
 
 
 def _print_report(context: Context, report: Body) -> None:
-    if steps := report.get("next_steps"):  # release 0.5.0 lacks the field
+    if steps := report["next_steps"]:
         lines = (f"\n  {number}. {escape_controls(step)}" for number, step in enumerate(steps, 1))
         context.streams.print_line("\nWhat to do:" + "".join(lines))
     secrets = [
@@ -147,12 +143,12 @@ def _print_report(context: Context, report: Body) -> None:
         for row in report["surviving_credentials"]
     ]
     _print_section(context, "Credentials that may outlive them", ("Kind", "Path", "Created", "Lease ID"), credentials)
-    if requests := report.get("requests_to_review"):  # release 0.5.0 lacks the field
+    if requests := report["requests_to_review"]:
         rows = [[row["operation"], row["path"], format_time(row["last_time"])] for row in requests]
         _print_section(context, "Requests to review", ("Operation", "Path", "Last Request"), rows)
     limitations = "".join(f"\n  - {escape_controls(text)}" for text in report["limitations"])
     context.streams.print_line(f"\nWhat this report cannot see:{limitations}")
-    warn_uncovered(context, report.get("uncovered", []))  # release 0.5.0 lacks the field
+    warn_uncovered(context, report["uncovered"])
 
 
 def _format_status(row: Body) -> str:

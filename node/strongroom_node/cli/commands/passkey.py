@@ -112,7 +112,7 @@ def _receive_assertion(context: Context, origin: str, options: Body, purpose: st
         parameters = listener.wait(CALLBACK_TIMEOUT_SECONDS)
     if parameters is None:
         raise PasskeyFailed("the passkey was not confirmed in the browser within five minutes")
-    assertion = parameters.get("credential") or parameters.get("assertion", "")  # the page of 0.5.0 posts the latter
+    assertion = parameters.get("credential", "")
     if not _ASSERTION.fullmatch(assertion):
         raise PasskeyFailed("the passkey confirmation was canceled in the browser")
     return assertion

@@ -29,7 +29,7 @@ def _report_who_has_access(context: Context) -> int:
     if context.format != "table":
         return print_value(context, data)
     streams, totals = context.streams, data["totals"]
-    if suggested_path := data.get("suggested_path"):  # release 0.7.0 lacks the field
+    if suggested_path := data.get("suggested_path"):
         streams.print_line(escape_controls(f"{path} is not an API path. Repeat the command with {suggested_path}"))
         return OK
     if data["policies"]:

@@ -67,7 +67,7 @@ def _submit_share(context: Context, body: Body) -> Body:
             raise CommandFailed(f"{error}\n\n{wrap_text(SHARES_DISCARDED_HINT, 0)}") from error
         raise
     progress = seal_status.get("progress") if previous_progress and seal_status.get("sealed") else None
-    # Vault and our earlier releases do not send `duplicate_share`, so unchanged progress also indicates a duplicate.
+    # Vault does not send `duplicate_share`, so unchanged progress also indicates a duplicate.
     if seal_status.get("duplicate_share") or progress == previous_progress:
         context.streams.print_stderr(
             DUPLICATE_SHARE_NOTICE.format(

@@ -40,7 +40,7 @@ _COUNT_COLUMNS: Final = {
 
 
 def _format_counts(row: dict[str, Any], names: Iterable[str]) -> list[str]:
-    """Format a row's numbers. An unknown one stays empty, such as `over_quota` from a server of release 0.6.0."""
+    """Format a row's numbers. An unknown one stays empty."""
     return ["" if row.get(name) is None else f"{row[name]:,}" for name in names]
 
 

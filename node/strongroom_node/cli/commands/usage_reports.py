@@ -56,7 +56,7 @@ def format_owner_name(owner: dict[str, Any]) -> str:
 
     The person or application is appended to a role name, because several entities can share a role.
     """
-    name = owner.get("entity_display_name") or owner["entity_name"]  # release 0.5.0 has only the latter
+    name = owner["entity_display_name"]
     entity = f" ({name})" if owner["role"] and name else ""
     return escape_controls(owner["name"] + entity)
 

@@ -313,15 +313,8 @@ async def test_proxy_without_the_setting_serves_nothing_stale_and_logs_that(outa
     assert not upstream.sent_to(LOOKUP)
 
 
-@pytest.mark.parametrize(
-    ("watched_seconds", "fresh_seconds", "reports_expiry"),
-    [(200, 200, False), (500, 300, False), (30_000, 30_000, True)],
-)
-async def test_limit_counts_from_when_the_secret_was_last_fresh(
-    app, relay, clock, monkeypatch, watched_seconds, fresh_seconds, reports_expiry
-):
-    if not reports_expiry:  # as with a node of release 0.6.0
-        monkeypatch.setattr("strongroom_client.subscription.Subscription.access_expires_at", None)
+@pytest.mark.parametrize("watched_seconds", [200, 30_000])
+async def test_limit_counts_from_when_the_secret_was_last_fresh(app, relay, clock, watched_seconds):
     app.put("a", "MARKED")
     path = f"secret/data/{app.name}/a"
     connection = {"address": f"http://{relay.address}", "vault": NO_RETRIES}
@@ -331,7 +324,7 @@ async def test_limit_counts_from_when_the_secret_was_last_fresh(
         clock.advance(watched_seconds)
         await relay.close()
         await proxy.get_until(path, is_stale)
-        clock.advance(fresh_seconds + 3599 - watched_seconds)
+        clock.advance(3599)
         assert is_stale(await proxy.get(path))
         clock.advance(1)
         assert (await proxy.get(path)).status == 500

@@ -179,9 +179,13 @@ def test_policy_try_reads_rotated_files_and_warns_of_a_gap(strongroom, vault, lo
     assert "WARNING! The audit log does not cover 2023-11-14T22:18:20Z to 2023-11-14T22:20:20Z" in outcome.err
 
 
-@pytest.mark.parametrize("fields", [{"uncovered": [{"node_id": "n1", "from": None, "to": None, "reason": "x"}]}, {}])
-def test_audit_find_warns_of_an_uncovered_period_or_an_older_server_and_succeeds(strongroom, vault, fields):
-    vault.add_response("PUT", "sys/audit-find", {"data": {"entries": [], "nodes": [], "next": "", **fields}})
+def prepare_search(vault, uncovered):
+    page = {"entries": [], "nodes": [], "next": "", "hidden": 0, "remaining_bytes": 0, "uncovered": uncovered}
+    vault.add_response("PUT", "sys/audit-find", {"data": page})
+
+
+def test_audit_find_warns_of_an_uncovered_period_and_succeeds(strongroom, vault):
+    prepare_search(vault, [{"node_id": "n1", "from": None, "to": None, "reason": "x"}])
     outcome = strongroom("audit", "find", "kv/a")
     assert (outcome.code, "incomplete" in outcome.out, outcome.err.startswith("WARNING!")) == (0, True, True)
     assert len(json.loads(strongroom("audit", "find", "-format=json", "kv/a").out)["uncovered"]) == 1
@@ -189,7 +193,7 @@ def test_audit_find_warns_of_an_uncovered_period_or_an_older_server_and_succeeds
 
 @pytest.mark.parametrize(("path", "has_hint"), [("kv/hr/", True), ("kv/hr", True), ("kv/hr/*", False)])
 def test_audit_find_suggests_the_pattern_for_a_folder(strongroom, vault, path, has_hint):
-    vault.add_response("PUT", "sys/audit-find", {"data": {"entries": [], "nodes": [], "next": "", "uncovered": []}})
+    prepare_search(vault, [])
     assert strongroom("audit", "find", path).out.partition("search for ")[2] == "'kv/hr/*'\n" * has_hint
 
 

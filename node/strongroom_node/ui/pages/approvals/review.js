@@ -16,8 +16,8 @@ import { hasGeneratedName } from "../people/directory.js";
 const BASE = "sys/control-group/";
 const REDACTED = "<redacted>";
 
-/** Name an approver or denier. Release 0.5.0 sends only the entity's name. */
-export const formatParticipant = (participant) => participant.entity_display_name ?? participant.entity_name;
+/** Name an approver or denier. */
+export const formatParticipant = (participant) => participant.entity_display_name;
 
 /** Name the requester. A token's creator chooses its display name, so that never replaces a proper name of an entity. */
 export function formatRequester(request) {
@@ -45,8 +45,8 @@ const Summary = (request) =>
 		["Approvals", Factors(request)],
 	]);
 
-// The keys of a version 2 secret are one level down. An older node does not say which fields are secret.
-function Data({ request_data: data, request_secret_fields: secretFields = Object.keys(data) }) {
+// The keys of a version 2 secret are one level down.
+function Data({ request_data: data, request_secret_fields: secretFields }) {
 	const fields = Object.entries(data).flatMap(([name, value]) =>
 		isObject(value) && Object.keys(value).length
 			? Object.entries(value).map(([key, inner]) => [`${name}.${key}`, inner, secretFields.includes(name)])

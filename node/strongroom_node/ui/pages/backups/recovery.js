@@ -12,7 +12,7 @@ import { Timeline } from "./timeline.js";
 
 export const RECOVERY_DRILL = "sys/drill/recovery";
 
-/** Load the health of the seals. It is null for a Shamir seal, and for a node of an earlier release. */
+/** Load the health of the seals. It is null for a Shamir seal. */
 export const loadSeals = async (signal) =>
 	session.seal?.recovery_seal && hasEndpoint(RECOVERY_DRILL) ? read("sys/seal-backend-status", {}, signal) : null;
 
@@ -30,13 +30,8 @@ function StateBadge(config, status) {
 	return config.archive_log ? Badge("ok", "Archiving") : Badge("", "Snapshots only");
 }
 
-/** Return the recoverable periods. A node of an earlier release reports only what it has uploaded. */
-const listPeriods = (status) =>
-	status.recoverable_periods ??
-	(status.archived_time ? [{ from: status.recoverable_from, to: status.archived_time }] : []);
-
 function Period({ name, config, status }) {
-	const periods = listPeriods(status);
+	const periods = status.recoverable_periods;
 	const problems = new Set([status.recovery_error, status.last_archive_error, ...(status.gaps ?? [])].filter(Boolean));
 	const isCurrent = config.archive_log && status.recovery_result === "good" && !status.last_archive_error;
 	return h(
@@ -61,7 +56,7 @@ function Period({ name, config, status }) {
 
 function Periods(schedules) {
 	const backups = schedules.filter(
-		({ config, status }) => config && status && (config.archive_log || listPeriods(status).length),
+		({ config, status }) => config && status && (config.archive_log || status.recoverable_periods.length),
 	);
 	if (backups.length) return Stack(backups.map(Period));
 	if (schedules.some(({ config, status }) => !config || !status)) return Muted("Your token may not read the status.");
@@ -87,9 +82,9 @@ const LastDrill = (name, latest) => [
 	latest.problems.map((problem) => Help(problem)),
 ];
 
-/** Show the last drill of each schedule. A node of an earlier release reports only the last one of all. */
-function LastDrills({ latest, schedules }) {
-	const results = Object.entries(schedules ?? (latest ? { [latest.schedule]: latest } : {}));
+/** Show the last drill of each schedule. */
+function LastDrills({ schedules }) {
+	const results = Object.entries(schedules);
 	if (!results.some(([, result]) => result)) return "None";
 	return Stack(
 		results.map(([name, result]) => h("div", null, result ? LastDrill(name, result) : [Badge("", "None"), ` ${name}`])),

@@ -44,7 +44,7 @@ export function openOverview(can, page) {
 	async function load() {
 		try {
 			state.usage = await read(REQUESTS_PATH, { interval: "hour" }, page.signal, PREVIEW);
-			state.error = state.usage ? "" : "the active node runs an earlier version";
+			state.error = "";
 		} catch (error) {
 			state.error = error.message;
 		}

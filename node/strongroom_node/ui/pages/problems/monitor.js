@@ -87,7 +87,7 @@ async function loadHealth(mayRead) {
 		});
 		const { problems, notes } = body?.data ?? {};
 		if (Array.isArray(problems)) return { problems, notes, isComplete: true };
-		return reportUnknown(publicProblems, "the active node runs an earlier version");
+		return reportUnknown(publicProblems, "the response does not list them");
 	} catch (error) {
 		if (error.status === 403 || error instanceof ApprovalError) return reportDenial();
 		return reportUnknown(publicProblems, error.status ? error.message : "no response", { isTransient: true });

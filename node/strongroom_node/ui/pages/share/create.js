@@ -41,7 +41,7 @@ const buildWrap = (body, ttl) => ({
 	cli: ["write", `-wrap-ttl=${ttl}`, WRAP_PATH],
 });
 
-/** Wrap `data`. An older node cannot record the source, and no node does for a secret whose read needs approval or MFA. */
+/** Wrap `data`. The server records the source, except for a secret whose read needs approval or MFA. */
 async function wrap(state, data) {
 	const body = { path: state.source, data, ttl: state.ttl };
 	const shared =

@@ -10,7 +10,7 @@ import { formatTime } from "../../format.js";
 
 export const SHARE_PATH = "sys/wrapping/share";
 
-/** Return the user's open links to the secret at an API path; none if a policy or an older node rejects the request. */
+/** Return the user's open links to the secret at an API path; none if the server rejects the request. */
 async function listOpenLinks(path) {
 	if (!hasEndpoint(SHARE_PATH)) return [];
 	const data = await read(SHARE_PATH, null, null, PREVIEW).catch((error) => {

@@ -26,21 +26,21 @@ export const formatCount = (count) => count.toLocaleString("en");
 const COUNT_TONES = { denied: "danger", over_quota: "warning" };
 
 /**
- * Declare the table column of a count. Release 0.6.0 does not send `over_quota`.
+ * Declare the table column of a count.
  * @param {string} name
  * @param {string} title
  */
 export const CountColumn = (name, title) => ({
 	title,
 	class: "number",
-	cell: (row) => h("span", { class: row[name] ? COUNT_TONES[name] : "muted" }, formatCount(row[name] ?? 0)),
+	cell: (row) => h("span", { class: row[name] ? COUNT_TONES[name] : "muted" }, formatCount(row[name])),
 });
 
 /**
  * Name a caller as the CLI does. Several entities can share a role, so the entity is added to one.
- * @param {{name: string, role: string, entity_name: string, entity_display_name?: string}} caller
+ * @param {{name: string, role: string, entity_display_name: string}} caller
  */
-export const formatCaller = ({ name, role, entity_name: fallback, entity_display_name: entity = fallback }) =>
+export const formatCaller = ({ name, role, entity_display_name: entity }) =>
 	role && entity ? `${name} (${entity})` : name;
 
 /**
