@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from benchmarks.macro.cost import ROWS, WITH_WORKERS
+from benchmarks.macro.overload import BASELINE
 from benchmarks.macro.peers import OURS, THEIRS
 from benchmarks.macro.sizes import describe_point
 from benchmarks.report.sections import Part, Table, describe_conditions
@@ -105,9 +106,10 @@ def build_overload_summary(result: Result) -> list[Part]:
     """Return the performance page's section on the benchmark `overload`."""
     method = result["method"]
     shares: dict[str, list[str]] = {}
-    for row in result["rows"]:
+    rows = [row for row in result["rows"] if row["server"] != BASELINE]
+    for row in rows:
         shares.setdefault(row["load"], []).append(f"{row['served'] / row['capacity']:.0%}")
-    servers = dict.fromkeys(row["server"] for row in result["rows"])
+    servers = dict.fromkeys(row["server"] for row in rows)
     return [
         "## Overload",
         (
@@ -120,11 +122,7 @@ def build_overload_summary(result: Result) -> list[Part]:
         Table(
             [["Share of the capacity that is served", *servers], *([load, *cells] for load, cells in shares.items())]
         ),
-        (
-            "0.8.0 only closes new sockets, which is cheaper than a 503. That works while the client has the CPU time "
-            "to dial for every request, and until its pool is full or too large. Its requests then time out again. "
-            "The design page lists the [limits of overload control](design/requests.md#limits-of-overload-control)."
-        ),
+        "The design page lists the [limits of overload control](design/requests.md#limits-of-overload-control).",
         describe_conditions(result),
     ]
 
