@@ -20,7 +20,7 @@ from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import LINKS_MAX, SiteContext
 from strongroom_node.sites.fencing import fence
 from strongroom_node.sites.full_copy import require_snapshot_support
-from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
+from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected, SiteOutdated
 from strongroom_node.sites.messages import (
     Acknowledgment,
     Activate,
@@ -29,7 +29,7 @@ from strongroom_node.sites.messages import (
     decode_token,
     encode_token,
 )
-from strongroom_node.sites.roles import require_phase, require_replication_format
+from strongroom_node.sites.roles import require_phase
 from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, SiteState
 from strongroom_storage.crypto.entropy import random_bytes
 
@@ -103,7 +103,6 @@ async def enable_secondary(
     message = "replication is already enabled on this cluster"
     require_phase(context.store.read_latest(), {Phase.DISABLED}, message)
     require_snapshot_support(context)
-    require_replication_format(context)
     if not is_forced and (existing_data := _describe_existing_data(context)):
         raise BadRequest(
             f"this cluster has {existing_data}, and enabling a secondary replaces all data;"
@@ -187,6 +186,8 @@ async def _activate_link(
     link = replace(link, peer_keys=token.public_keys, peer_addresses=token.addresses)
     try:
         response, site_status = await client.call(link, Activate(token.secret, access.ca_certificates), Acknowledgment)
+    except SiteOutdated as error:  # an older primary reports its format only after it has accepted the token
+        raise BadRequest(f"{error}; then revoke this secondary at the primary, and use a new token") from error
     except LinkRejected as error:
         raise BadRequest(f"the primary rejected the token: {error}") from error
     except LinkFailed as error:

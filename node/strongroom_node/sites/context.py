@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from strongroom_cluster.errors import LogTruncated
-from strongroom_cluster.formats import FORMAT_LIMIT_MIN, find_latest_format
+from strongroom_cluster.formats import find_latest_format
 from strongroom_cluster.history import ENTRY_OVERHEAD_BYTES
 from strongroom_cluster.port import NodeStore
 from strongroom_cluster.shipping.envelope import LinkKeys
@@ -179,8 +179,7 @@ class SiteContext:
 
     def _list_older_sites(self, number: int) -> list[str]:
         return [
-            f'the linked site "{link.id}"'
-            + (" or its max_storage_format" if link.peer_format >= FORMAT_LIMIT_MIN else "")
+            f'the linked site "{link.id}" (after its upgrade, run `strongroom operator finalize-upgrade` there)'
             for link in self.store.state.active_links
             if link.peer_format < number
         ]

@@ -28,6 +28,7 @@ from strongroom_node.sites.messages import (
     RequestBody,
     SiteStatus,
     UsageReport,
+    explain_outdated_site,
 )
 from strongroom_node.sites.state import Link
 from strongroom_storage.crypto.aead import KEY_BYTES
@@ -54,6 +55,10 @@ class LinkFailed(Unavailable):
 
 class LinkRejected(LinkFailed):
     """The other site rejected the request."""
+
+
+class SiteOutdated(LinkRejected):
+    """The other site's storage format is too old, so its response was discarded."""
 
 
 class LinkClient:
@@ -88,6 +93,9 @@ class LinkClient:
                 continue
             link_status.time = self._context.now()  # the time of the last contact
             if isinstance(response.body, response_type) and response.site_status is not None:
+                if reason := explain_outdated_site(response.site_status, body):
+                    failure = SiteOutdated(reason)
+                    break
                 link_status.error = ""
                 return response.body, response.site_status
             failure = LinkRejected(
@@ -155,7 +163,7 @@ class LinkClient:
             response = _decode_response(decrypted)
             if response.nonce != request.nonce:
                 raise LinkFailed(f"{address}: the response belongs to another request")
-            if agreement is not None and response.key_share:  # an older version returns no key share
+            if agreement is not None and response.key_share:  # a rejection has no key share
                 session = agreement.derive_client_session(response.key_share, time.monotonic())
         except (WebRequestFailed, EnvelopeInvalid) as error:
             raise LinkFailed(f"{address}: {error}") from error

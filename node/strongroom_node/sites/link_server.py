@@ -35,6 +35,7 @@ from strongroom_node.sites.messages import (
     ResponseBody,
     SiteStatus,
     UsageReport,
+    explain_outdated_site,
 )
 from strongroom_node.sites.sender import LogSender
 from strongroom_node.sites.state import Link, Phase
@@ -131,6 +132,8 @@ class LinkServer:
         if replay_nonces is None or request.replay_nonce not in replay_nonces:
             return Rejection(needs_replay_nonce=True)
         replay_nonces.remove(request.replay_nonce)
+        if reason := explain_outdated_site(request.site_status, request.body):
+            return Rejection(reason)
         try:
             if isinstance(request.body, Activate):
                 await self._activate(link, sender, request.body, request.site_status)
@@ -183,8 +186,8 @@ class LinkServer:
             raise BadRequest("both clusters have the same cluster ID; a secondary needs a cluster of its own")
         if site_status.format < context.cluster_format:
             raise BadRequest(
-                "the secondary runs an older version than the primary; upgrade it first, and remove its"
-                " max_storage_format"
+                "the secondary has an older storage format than the primary; upgrade it first, and run"
+                " `strongroom operator finalize-upgrade` there"
             )
         activated_link = replace(
             link,

@@ -10,9 +10,11 @@ from typing import Final, Literal
 import msgspec
 from msgspec import msgpack
 
+from strongroom_cluster.formats import PREVIOUS_FORMAT, PREVIOUS_RELEASE
 from strongroom_cluster.shipping.envelope import LINK_KEYS_BYTES
 from strongroom_cluster.shipping.timelines import Position, Timeline
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sites.state import Phase
 
 LINK_PATH: Final = "sys/replication/dr/link"
 MEDIA_TYPE: Final = "application/octet-stream"
@@ -199,3 +201,18 @@ def decode_token(text: str) -> ActivationToken:
     if token is None or len(token.public_keys) != LINK_KEYS_BYTES:
         raise BadRequest("token is not an activation token: use wrap_info.token from primary/secondary-token")
     return token
+
+
+def explain_outdated_site(status: SiteStatus, request: RequestBody) -> str:
+    """Return why `request` cannot be exchanged with the site that has this status, or "".
+
+    An announcement carries no data and always passes, so that a promotion fences a primary of any release.
+    """
+    if status.format >= PREVIOUS_FORMAT or isinstance(request, Announce):
+        return ""
+    role = "primary" if status.phase == Phase.RUNNING else "secondary"
+    return (
+        f"the {role} site has storage format {status.format}, and a site of a release after {PREVIOUS_RELEASE} needs"
+        f" {PREVIOUS_FORMAT}: run {PREVIOUS_RELEASE} without max_storage_format on all of its nodes, or stop all of"
+        " them and start them with the other site's version"
+    )

@@ -19,7 +19,7 @@ from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
 from strongroom_node.sites.loss_report import LossReport
 from strongroom_node.sites.messages import Acknowledgment, Announce
-from strongroom_node.sites.state import PROGRESS_KEY, REPLICATION_FORMAT, Phase, SiteState
+from strongroom_node.sites.state import PROGRESS_KEY, Phase, SiteState
 from strongroom_storage.crypto.entropy import random_uuid
 
 if TYPE_CHECKING:
@@ -48,19 +48,12 @@ def require_phase(state: SiteState, phases: Collection[Phase], message: str) -> 
         raise BadRequest(f"{message}; this cluster's mode is {state.mode}")
 
 
-def require_replication_format(context: SiteContext) -> None:
-    """Raise BadRequest while a node of this cluster runs a version without replication."""
-    if context.cluster_format < REPLICATION_FORMAT:
-        raise BadRequest(context.barrier.explain_format_wait("replication", REPLICATION_FORMAT))
-
-
 async def enable_primary(context: SiteContext, keep_log_bytes: int | None) -> None:
     """Make this cluster a primary. On a primary, only change how much of its log it retains."""
     state = context.store.read_latest()
     require_phase(state, {Phase.DISABLED, Phase.RUNNING}, "use secondary/promote to make a secondary the primary")
     if state.phase is Phase.RUNNING and keep_log_bytes is None:
         raise BadRequest("replication is already enabled on this cluster")
-    require_replication_format(context)
     if state.phase is Phase.DISABLED:
         timeline = Timeline(1, context.build_end_position())
         state = replace(state, phase=Phase.RUNNING, cluster_id=random_uuid(), timelines=(timeline,))

@@ -16,12 +16,6 @@ from strongroom_storage.errors import RootKeyInvalid
 from strongroom_storage.log import Operation
 from strongroom_storage.write_future import WriteFuture
 
-REPLICATION_FORMAT: Final = 3
-"""The first storage format that supports replication between sites.
-
-An active node of an older version would not know that its site is a secondary, and would revoke leases.
-"""
-
 KEEP_LOG_BYTES_DEFAULT: Final = 1 << 30
 MAX_STALENESS_SECONDS_DEFAULT: Final = 10.0
 

@@ -4,7 +4,9 @@ import asyncio
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
+from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
 from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sites.context import LINKS_MAX, SiteContext
@@ -97,27 +99,63 @@ async def test_replayed_request_is_not_executed_again(pair):
             await send(message)
 
 
-async def test_replication_needs_its_storage_format_on_all_nodes(pair, monkeypatch):
+def report_format(monkeypatch, site, number):
+    context = site.core.replication.context
+    monkeypatch.setattr(
+        context, "build_site_status", lambda: replace(SiteContext.build_site_status(context), format=number)
+    )
+
+
+async def test_secondary_below_the_previous_format_is_not_linked(pair, monkeypatch):
     await pair.east.dr("primary/enable")
     token = await pair.issue_token(pair.east)
-    monkeypatch.setattr(pair.west.store.barrier, "cluster_supports_format", lambda number: number <= 2)
-    await assert_rejected(pair, "enable", pair.west, token, "replication requires storage format 3")
-    assert "replication requires storage format 3" in await pair.west.reject_dr("primary/enable")
+    report_format(monkeypatch, pair.west, PREVIOUS_FORMAT - 1)
+    await assert_rejected(pair, "enable", pair.west, token, "secondary site has storage format .* stop all of them")
 
 
-async def test_a_secondary_on_an_older_format_blocks_the_format_upgrade_of_the_primary(pair, monkeypatch):
-    monkeypatch.setattr(SiteContext, "cluster_format", 3)
+async def test_primary_below_the_previous_format_is_not_followed(pair, monkeypatch):
+    await pair.east.dr("primary/enable")
+    token = await pair.issue_token(pair.east)
+    report_format(monkeypatch, pair.east, PREVIOUS_FORMAT - 1)
+    records = pair.west.read_records()
+    with pytest.raises(BadRequest, match=r"^the primary site has storage format .* use a new token"):
+        await pair.follow("enable", pair.west, token)
+    assert (pair.west.phase, pair.west.read_records()) == ("disabled", records)
+
+
+@pytest.mark.parametrize(("name", "role"), [("east", "primary"), ("west", "secondary")])
+async def test_replication_pauses_while_a_linked_site_is_below_the_previous_format(pair, monkeypatch, name, role):
     await pair.link()
-    monkeypatch.setattr(pair.east.store.barrier, "cluster_supports_format", lambda number: number <= 4)
-    view = pair.east.store.barrier.root_view
-    assert (view.is_format_readable(3), view.is_format_readable(4)) == (True, False)
-    await pair.east.request("update", "sys/mounts/transit", type="transit")
-    error = await pair.east.expect_error("update", "transit/keys/k", type="mldsa-44")
-    assert str(error).endswith(
-        'storage format 4, which waits until these are upgraded or removed: the linked site "west"'
+    context = pair.west.core.replication.context
+    report_format(monkeypatch, getattr(pair, name), PREVIOUS_FORMAT - 1)
+    await pair.until(lambda: f"the {role} site has storage format" in context.last_error)
+    records = pair.west.read_records()
+    await pair.east.request("update", "kv/data/a", data={"a": "b"})
+    context.last_error = ""
+    await pair.until(lambda: context.last_error)
+    assert pair.west.read_records() == records
+    report_format(monkeypatch, getattr(pair, name), PREVIOUS_FORMAT)
+    await pair.converge(pair.east, pair.west)
+
+
+async def test_promotion_of_a_site_below_the_previous_format_fences_the_primary(pair, monkeypatch):
+    await pair.link()
+    report_format(monkeypatch, pair.west, PREVIOUS_FORMAT - 1)
+    monkeypatch.setattr(pair.east.core.replication.client, "call", lambda *_: asyncio.Event().wait())
+    await pair.west.dr("secondary/promote", force=True)
+    await pair.until(lambda: pair.east.phase == "fenced")
+
+
+async def test_a_secondary_on_an_older_format_blocks_the_next_format_of_the_primary(pair, monkeypatch):
+    await pair.link()
+    barrier, next_format = pair.east.store.barrier, LATEST_FORMAT + 1
+    monkeypatch.setattr(barrier, "cluster_supports_format", lambda number: number <= next_format)
+    assert (barrier.is_format_readable(LATEST_FORMAT), barrier.is_format_readable(next_format)) == (True, False)
+    assert 'the linked site "west" (after its upgrade, run `strongroom operator finalize-upgrade` there)' in (
+        barrier.list_format_blockers(next_format)
     )
-    monkeypatch.setattr(SiteContext, "cluster_format", 4)
-    await pair.until(lambda: view.is_format_readable(4))
+    report_format(monkeypatch, pair.west, next_format)
+    await pair.until(lambda: barrier.is_format_readable(next_format))
 
 
 @pytest.mark.parametrize(("path", "contents"), [("sys/namespaces/own", "namespaces"), ("identity/entity", "entities")])

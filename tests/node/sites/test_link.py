@@ -69,9 +69,10 @@ async def test_replication_link_serves_nothing_before_its_activation(peer):
 async def test_activation_is_rejected_for_an_older_format_or_the_primarys_own_cluster_id(pair, peer, monkeypatch):
     context = pair.west.core.replication.context
     site_status = context.build_site_status()
+    monkeypatch.setattr(type(context), "cluster_format", site_status.format + 1)
     for changes, reason in (
-        ({"format": site_status.format - 1}, "older version"),
-        ({"site": pair.east.core.replication.context.site_id}, "same cluster ID"),
+        ({}, "finalize-upgrade"),
+        ({"format": site_status.format + 1, "site": pair.east.core.replication.context.site_id}, "same cluster ID"),
     ):
         monkeypatch.setattr(context, "build_site_status", lambda changes=changes: replace(site_status, **changes))
         await peer.expect_rejection(peer.activation, reason)
