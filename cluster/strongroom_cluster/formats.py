@@ -5,12 +5,12 @@ handshake, so that the other sends nothing newer. The log and the store use `Mem
 members can read. docs/design/consensus.md#versions explains how to extend a format.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
 
-# The format of the first release, which rejects messages with extra fields and stops at an unknown kind of log entry.
+# The format of the first release, and of stored data that names no format.
 OLDEST_FORMAT: Final = 1
 # The latest format that this version reads. Increment it once per release, with the first change that may be used only
 # when all members can read it.
@@ -19,6 +19,11 @@ LATEST_FORMAT: Final = 8
 # version writes in a lower one, so a check for that format or a lower one is always true.
 PREVIOUS_RELEASE: Final = "0.9.0"
 PREVIOUS_FORMAT: Final = 8
+# What to do about members of an earlier release. A leader of this version raises the format, which closes the way back.
+OLDER_RELEASE_REMEDY: Final = (
+    f"Run {PREVIOUS_RELEASE} on all nodes first, or stop all nodes and start them with this version."
+    " This node can go back to its former release, unless a node of this version has been active."
+)
 # The lowest value of `max_storage_format`: the format of the last release without that setting.
 FORMAT_LIMIT_MIN: Final = 5
 # The first release that reads each format, unless that is this version. A cluster can roll back to it.
@@ -38,7 +43,6 @@ class _Head(msgspec.Struct, array_like=True):
     code: int
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
 _decode_head: Final = msgspec.msgpack.Decoder(_Head).decode
 
 
@@ -49,18 +53,7 @@ def find_latest_format(is_readable: Callable[[int], bool]) -> int:
 
 def build_alpn_protocols(name: str) -> dict[str, int]:
     """Return the protocol names to offer in a handshake, latest first, each mapped to its format."""
-    return {f"{name}/{number}": number for number in range(LATEST_FORMAT, 0, -1)}
-
-
-def encode_for_oldest_format(message: WireMessage, field_counts: Mapping[type[WireMessage], int]) -> bytes | None:
-    """Encode a message for the first release, or return None if that release lacks the message type.
-
-    `field_counts` maps each type to the number of fields that it had in that release.
-    """
-    if type(message) not in field_counts:
-        return None
-    fields = msgspec.structs.astuple(message)[: field_counts[type(message)]]
-    return _encode((type(message).__struct_config__.tag, *fields))
+    return {f"{name}/{number}": number for number in range(LATEST_FORMAT, PREVIOUS_FORMAT - 1, -1)}
 
 
 def is_from_newer_version(body: bytes | memoryview, codes: frozenset[int]) -> bool:

@@ -1,7 +1,7 @@
 """Determine from the log what a forwarded request has written. No I/O.
 
 The active node tags each transaction of a forwarded request by appending one operation. That operation deletes a key
-that contains the request ID. The key never exists, so the deletion has no effect, even on a node of an older version.
+that contains the request ID. The key never exists, so the deletion has no effect.
 The standby sees the tag when it applies the entry, and records the transaction in the request's trace.
 
 Each leader starts its term with a no-op entry, and no entry of an earlier leader follows that entry. So once this node
@@ -15,9 +15,6 @@ from strongroom_storage.log import Operation
 
 REQUEST_TAG_PREFIX: Final = b"request/\x00"
 """The prefix of the keys that tag a request. No real key contains NUL after its first byte."""
-
-FIRST_TAGGING_FORMAT: Final = 2
-"""The first format version that tags requests. Until all members support it, a missing tag proves nothing."""
 
 
 def build_request_tag(request_id: str, count: int) -> Operation:

@@ -28,7 +28,7 @@ def test_certificate_that_does_not_name_exactly_one_node_is_rejected(names):
 def test_peer_with_an_unsupported_alpn_protocol_is_rejected(protocol):
     certificate = {"subjectAltName": (("DNS", "n1"),)}
     assert certificates.identify_peer(build_tls(certificate), PROTOCOLS) == ("n1", 2)
-    with pytest.raises(CertificateInvalid, match="unsupported protocol"):
+    with pytest.raises(CertificateInvalid, match="no protocol in common"):
         certificates.identify_peer(build_tls(certificate, protocol), PROTOCOLS)
 
 

@@ -8,6 +8,8 @@ from strongroom_cluster.command import encode_write
 from strongroom_cluster.fsm import StateMachine
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.barrier.root_key_transfer import NEW_ROOT_KEY_STORAGE_KEY, encrypt_successor_key
+from strongroom_storage.entry import FLAGS_BARRIER
 from strongroom_storage.errors import CommitUnknown, LogFailed, NotActive
 from strongroom_storage.log import Operation
 from strongroom_storage.write_future import WriteFuture
@@ -62,6 +64,12 @@ class Vault:
         self.now = 1_700_000_000.0
         self.has_older_nodes = False
         self.barrier = Barrier(self.backend, self.log, lambda: self.now, lambda _format: not self.has_older_nodes)
+
+    async def rekey_in_format_1(self, root_key: bytes) -> None:
+        """Rekey, and also store the new root key under the previous key terms."""
+        record = bytes([FLAGS_BARRIER]) + encrypt_successor_key(self.barrier.keys.ciphers_by_term, root_key)
+        await self.barrier.keyring.rekey(root_key)
+        await self.log.submit([(NEW_ROOT_KEY_STORAGE_KEY, record)])
 
     async def put(self, path: str, value: bytes) -> int:
         """Write one value and return the index of the change."""

@@ -18,7 +18,6 @@ HEADER_PAIRS_MAX: Final = 32
 TEXT_BYTES_MAX: Final = 1024
 LENGTH_BYTES: Final = 4
 VERSION: Final = 1
-ABANDON_FORMAT: Final = 6  # the first format that has AbandonFrame
 
 
 class ForwardFrameInvalid(ClusterError):
@@ -26,7 +25,7 @@ class ForwardFrameInvalid(ClusterError):
 
 
 class FrameTypeUnknown(ForwardFrameInvalid):
-    """A frame's type is unknown to this node's version, or to the peer's."""
+    """A frame's type is unknown to this node's version."""
 
 
 Number = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
@@ -106,35 +105,15 @@ Frame = (
 _FRAMES_WITH_PAYLOAD: Final = (RequestFrame, ResponseFrame)
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Frame))
 
-# The field counts of the first release's frames. Never add to this table.
-_FIRST_RELEASE_FIELD_COUNTS: Final[Mapping[type[formats.WireMessage], int]] = {
-    WelcomeFrame: 1,
-    RequestFrame: 4,
-    ResponseFrame: 3,
-    RejectFrame: 2,
-    OutcomeUnknownFrame: 2,
-    CancelFrame: 1,
-    ShutdownFrame: 1,
-}
-
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Frame).decode
 
 
-def encode(frame: Frame, peer_format: int = formats.LATEST_FORMAT) -> bytes:
-    """Encode a frame, with its length prefix, for a node that reads format `peer_format`.
-
-    Raises ForwardFrameInvalid for a frame that the peer would reject.
-    """
+def encode(frame: Frame) -> bytes:
+    """Encode a frame, with its length prefix. Raises ForwardFrameInvalid for a frame that the peer would reject."""
     if isinstance(frame, _FRAMES_WITH_PAYLOAD):
         check_size_limits(frame.header, frame.payload)
-    body = (
-        _encode(frame)
-        if peer_format > formats.OLDEST_FORMAT
-        else formats.encode_for_oldest_format(frame, _FIRST_RELEASE_FIELD_COUNTS)
-    )
-    if body is None:
-        raise FrameTypeUnknown("the other node has an older version that does not support this frame type")
+    body = _encode(frame)
     return len(body).to_bytes(LENGTH_BYTES, "big") + body
 
 

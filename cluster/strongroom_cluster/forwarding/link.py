@@ -4,7 +4,7 @@ import asyncio
 import socket
 from typing import Final, cast
 
-from strongroom_cluster.formats import LATEST_FORMAT, build_alpn_protocols
+from strongroom_cluster.formats import build_alpn_protocols
 from strongroom_cluster.forwarding.frames import (
     FRAME_BYTES_MAX,
     LENGTH_BYTES,
@@ -32,7 +32,7 @@ class ForwardLink(asyncio.Protocol):
     def __init__(self) -> None:
         self.peer = ""
         self.remote_address = ""
-        self.peer_format = LATEST_FORMAT  # the latest format that the peer supports
+        self.handshake_error: CertificateInvalid | None = None  # for the dialer; the listener checks for itself
         self.is_writable = True
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
@@ -78,7 +78,7 @@ class ForwardLink(asyncio.Protocol):
 
     def send_frame(self, frame: Frame) -> None:
         """Send a frame. Raises ForwardFrameInvalid if it is too large."""
-        self.send(encode(frame, self.peer_format))
+        self.send(encode(frame))
 
     def abort(self) -> None:
         """Abort the connection and ignore any data already received."""
@@ -109,9 +109,10 @@ class ForwardLink(asyncio.Protocol):
             if is_local:
                 self.peer = LOCAL_PEER
             else:
-                self.peer, self.peer_format = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
+                self.peer, _ = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
-            self._reject_peer(str(error))
+            self.handshake_error = error
+            self.abort()
             return
         if transport_socket is not None and not is_local:
             transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

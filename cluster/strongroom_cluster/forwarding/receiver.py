@@ -241,23 +241,18 @@ class _ReceiverLink(ForwardLink):
             header, payload = await self._receiver.handler(
                 ForwardedRequest(self.peer, request_frame.header, request_frame.payload, timeout_seconds)
             )
-            response_frame = encode(ResponseFrame(request_frame.number, header, payload), self.peer_format)
+            response_frame = encode(ResponseFrame(request_frame.number, header, payload))
         except ForwardRejected as error:
-            response_frame = encode(RejectFrame(request_frame.number, truncate_reason(str(error))), self.peer_format)
+            response_frame = encode(RejectFrame(request_frame.number, truncate_reason(str(error))))
         except ForwardOutcomeUnknown as error:
-            response_frame = encode(
-                OutcomeUnknownFrame(request_frame.number, truncate_reason(str(error))), self.peer_format
-            )
+            response_frame = encode(OutcomeUnknownFrame(request_frame.number, truncate_reason(str(error))))
         except TimeoutError:
-            response_frame = encode(OutcomeUnknownFrame(request_frame.number, _TIMEOUT_REASON), self.peer_format)
+            response_frame = encode(OutcomeUnknownFrame(request_frame.number, _TIMEOUT_REASON))
         except ForwardFrameInvalid as error:
             response_frame = encode(
-                OutcomeUnknownFrame(request_frame.number, f"the response was too large to forward: {error}"),
-                self.peer_format,
+                OutcomeUnknownFrame(request_frame.number, f"the response was too large to forward: {error}")
             )
         except Exception as error:  # noqa: BLE001  -- a task supervisor; the outcome is unknown
             _log.error("forwarded request failed", peer=self.peer, error=type(error).__name__)
-            response_frame = encode(
-                OutcomeUnknownFrame(request_frame.number, "internal error on the active node"), self.peer_format
-            )
+            response_frame = encode(OutcomeUnknownFrame(request_frame.number, "internal error on the active node"))
         self.send(response_frame)

@@ -13,7 +13,6 @@ from typing import Final
 
 from strongroom_cluster.forwarding.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS
 from strongroom_cluster.forwarding.frames import (
-    ABANDON_FORMAT,
     VERSION,
     AbandonFrame,
     CancelFrame,
@@ -29,7 +28,7 @@ from strongroom_cluster.forwarding.frames import (
 )
 from strongroom_cluster.forwarding.link import PROTOCOLS, ForwardLink
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
-from strongroom_cluster.tls.certificates import CertificateInvalid
+from strongroom_cluster.tls.certificates import CertificateInvalid, ReleaseUnsupported
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.dial import dial_peer
 from strongroom_cluster.tls.rejections import RejectionLog
@@ -186,6 +185,8 @@ class ForwardSender:
             return
         error = dial.exception()
         self._record_dial(target[0], error)
+        if isinstance(error, ReleaseUnsupported):
+            return  # the cluster port logs it, once for all protocols
         if isinstance(error, ssl.SSLError | CertificateInvalid):
             self.rejection_log.report_rejection(str(error), target[0])
         elif error is None:
@@ -221,6 +222,8 @@ class ForwardSender:
         loop = asyncio.get_running_loop()
         connect = partial(loop.create_connection, lambda: link, ssl=self._context, server_hostname="strongroom")
         await dial_peer(address, connect)
+        if link.handshake_error is not None:
+            raise link.handshake_error
         _require_peer(link, peer)
 
     # Called by links
@@ -296,7 +299,7 @@ class _SenderLink(ForwardLink):
             raise ForwardRejected("the connection to the active node has just closed")
         number = self._last_request_number + 1
         try:
-            data = encode(RequestFrame(number, max(1, int(timeout_seconds * 1000)), header, payload), self.peer_format)
+            data = encode(RequestFrame(number, max(1, int(timeout_seconds * 1000)), header, payload))
         except ForwardFrameInvalid as error:
             raise ForwardRejected(str(error)) from error
         self._last_request_number = number
@@ -319,7 +322,7 @@ class _SenderLink(ForwardLink):
 
     def _report_disconnect(self, number: int, sent_at: float) -> None:
         is_half_close = asyncio.get_running_loop().time() - sent_at < HALF_CLOSE_SECONDS
-        if self.peer_format >= ABANDON_FORMAT and not is_half_close:
+        if not is_half_close:
             self.send_frame(AbandonFrame(number))
 
     # Called by the connection

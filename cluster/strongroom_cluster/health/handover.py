@@ -38,7 +38,7 @@ _CHECK_GAP_SECONDS_MAX: Final = 1.0  # after a longer gap, it is unknown what he
 
 
 class NodeReport(NamedTuple):
-    """A node's conditions and its disk's latency. For 0.5.0, which reports none, the age is its last message's."""
+    """A node's conditions and its disk's latency. Until its first report, the age is that of its last message."""
 
     conditions: NodeConditions
     latency_seconds: float | None = 0.0

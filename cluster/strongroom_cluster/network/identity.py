@@ -93,7 +93,7 @@ class IdentityReport(msgspec.Struct, frozen=True):
     fingerprints: frozenset[str] = frozenset()
     is_dialing: bool = False
     verdict: Verdict = Verdict.UNCONTESTED
-    view: ClusterView | None = None  # None for a release without this protocol
+    view: ClusterView = ClusterView()
     position: LogPosition | None = None
     database: DatabaseUse | None = None
 
@@ -124,7 +124,7 @@ def judge_process(
     """
     if report is not None:
         # A copy of a virtual machine's memory has the member's certificate, but the member did not dial.
-        is_unsolicited = is_raft_link and state.link_fingerprint and report.view is not None and not report.is_dialing
+        is_unsolicited = is_raft_link and state.link_fingerprint and not report.is_dialing
         return Verdict.CONFIRMED if fingerprint in report.fingerprints and not is_unsolicited else Verdict.DUPLICATE
     if is_known_copy:  # it would otherwise take over at the member's next restart
         return Verdict.DUPLICATE
@@ -146,7 +146,7 @@ def combine_verdicts(own_address_report: IdentityReport | None, verdicts: Collec
     process has this node's certificate too.
     """
     other = None if own_address_report is None or own_address_report.is_own_query else own_address_report
-    shares_certificate = other is not None and other.view is not None and bool(other.fingerprints)
+    shares_certificate = other is not None and bool(other.fingerprints)
     if Verdict.CONFIRMED in verdicts and not shares_certificate:
         return Verdict.CONFIRMED
     if other is not None:

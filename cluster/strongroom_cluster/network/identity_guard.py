@@ -15,7 +15,6 @@ from typing import Any, Final, Protocol, TypeVar
 import msgspec
 import structlog
 
-from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
 from strongroom_cluster.network.identity import (
     DUPLICATE_EVENT,
     PROTOCOL,
@@ -50,8 +49,6 @@ KNOWN_COPIES_MAX: Final = 256
 LOG_INTERVAL_SECONDS: Final = 60.0
 _RETRY_DELAY_SECONDS: Final = 0.05
 _NONCE_BYTES: Final = 16
-# Every release accepts the forwarding protocol, so an older node shows its certificate and logs no rejection.
-_OFFERED_PROTOCOLS: Final = {PROTOCOL: 1, **FORWARDING}
 
 
 def compute_fingerprint(tls: ssl.SSLObject) -> str:
@@ -115,7 +112,7 @@ class IdentityGuard:
 
     def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs. Earlier ones remain this node's own, because connections outlive them."""
-        self._context = create_tls_context(credentials, is_server=False, protocols=tuple(_OFFERED_PROTOCOLS))
+        self._context = create_tls_context(credentials, is_server=False, protocols=(PROTOCOL,))
         certificate = ssl.PEM_cert_to_DER_cert(credentials.certificate.decode("ascii"))
         self._fingerprint = hashlib.sha256(certificate).hexdigest()
         self._own_fingerprints.add(self._fingerprint)
@@ -208,7 +205,7 @@ class IdentityGuard:
                 self._known_copies.remove(fingerprint)
             if fingerprint not in report.fingerprints:
                 self._known_copies.append(fingerprint)
-        if report is not None and report.view is not None:
+        if report is not None:
             for transport, other_fingerprint in connections.items():
                 if other_fingerprint not in report.fingerprints and not transport.is_closing():
                     transport.abort()
@@ -264,10 +261,8 @@ class IdentityGuard:
         reader, writer = await _connect(address, self._context)
         try:
             tls = writer.get_extra_info("ssl_object")
-            if tls is None or identify_peer(tls, _OFFERED_PROTOCOLS)[0] != peer:
+            if tls is None or identify_peer(tls, {PROTOCOL: 1})[0] != peer:
                 return None
-            if tls.selected_alpn_protocol() != PROTOCOL:
-                return IdentityReport(fingerprints=frozenset({compute_fingerprint(tls)}))
             writer.write(msgspec.json.encode(query) + b"\n")
             return msgspec.json.decode(await reader.readline(), type=IdentityReport)
         finally:

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, cast
 
-from strongroom_cluster.tls.certificates import is_trusted
+from strongroom_cluster.tls.certificates import CertificateInvalid, identify_peer, is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
 
@@ -125,9 +125,10 @@ class ClusterListener:
                     lambda: dispatcher, client_socket, ssl=self._context
                 )
         except (OSError, TimeoutError) as error:
-            self.rejection_log.report_rejection(
-                f"TLS handshake failed: {str(error) or 'timeout'}", dispatcher.remote_address
-            )
+            if isinstance(error, ConnectionError) and self.rejection_log.unsupported_peers:
+                return  # such a peer hangs up before it sends its certificate, and has been reported
+            reason = str(error) or ("timeout" if isinstance(error, TimeoutError) else "the peer closed the connection")
+            self.rejection_log.report_rejection(f"TLS handshake failed: {reason}", dispatcher.remote_address)
 
     def _on_handshake_done(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket, host: str) -> None:
         self._handshakes[host] -= 1
@@ -161,14 +162,15 @@ class _ALPNDispatcher(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Hand the connection to the protocol that was chosen."""
         self.is_dispatched = True
-        alpn_protocol = transport.get_extra_info("ssl_object").selected_alpn_protocol()
-        create_link = self._listener.protocols.get(alpn_protocol or "")
-        if create_link is None:
-            self._listener.rejection_log.report_rejection(
-                "the peer uses an unsupported protocol or version", self.remote_address
-            )
+        tls = transport.get_extra_info("ssl_object")
+        try:
+            identify_peer(tls, dict.fromkeys(self._listener.protocols, 0))
+        except CertificateInvalid as error:
+            self._listener.rejection_log.report_error(error, self.remote_address)
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
             return
+        alpn_protocol = tls.selected_alpn_protocol()
+        create_link = self._listener.protocols[alpn_protocol]
         self._listener.register_connection(self)
         self._held_transport = cast("asyncio.Transport", transport)
         is_admitted = self._listener.admit(self._held_transport, alpn_protocol)

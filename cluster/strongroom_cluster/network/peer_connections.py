@@ -118,8 +118,6 @@ class PeerConnections:
         self._credentials = credentials
         self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.rejection_log)
         self.identity_guard.apply_credentials(credentials)
-        # These two come first: ALPN follows the server's order, and their dialers also offer the forwarding protocol,
-        # for older nodes.
         protocols: dict[str, LinkFactory] = {
             STALL_NOTICES: self.stall_notice_receiver.create_link,
             IDENTITY: self.identity_guard.create_link,

@@ -449,7 +449,7 @@ class RaftCore:
     def _is_from_lost_node(self, peer: str, message: wire.Message) -> bool:
         """Return whether a non-member sent a message in a term that this log has left behind.
 
-        A lost node of an older version reports no generation. A response would tell it the term that it has to exceed.
+        A response would tell a node that was lost in a quorum recovery the term that it has to exceed.
         """
         last_term = self.journal.last_term
         return peer not in self.configuration.progress and getattr(message, "term", last_term) < last_term

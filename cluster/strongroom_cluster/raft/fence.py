@@ -9,11 +9,10 @@ and accepts only connections from nodes that have that generation. Only a member
 
 from typing import Final
 
-from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.membership import Members
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.messages import FIRST_FENCING_FORMAT, GenerationStatus
+from strongroom_cluster.raft.messages import GenerationStatus
 
 PEER_OUTDATED: Final = "the peer has data from before a quorum recovery; if it was lost, stop it and empty its storage"
 NODE_OUTDATED: Final = "this node has data from before a quorum recovery"
@@ -33,7 +32,6 @@ class GenerationFence:
         self.status = GenerationStatus()
         self.is_fenced = False
         self._members = Members()
-        self._format = OLDEST_FORMAT  # what every member reads, even while this node replays old configurations
         self._applied_generation = 0
         self._reported_generation = context.fenced_by_generation  # the latest that a peer has committed
         self._saved_generation = context.fenced_by_generation
@@ -47,7 +45,6 @@ class GenerationFence:
     def update(self, members: Members, *, logged_generation: int, applied_generation: int, is_recovering: bool) -> None:
         """Record a change of the configuration in effect, in the log or in the store."""
         self._members = members
-        self._format = max(self._format, members.format)
         self._applied_generation = applied_generation
         if is_recovering:
             self._reported_generation = 0  # `peers.json` is how an operator overrules the fence
@@ -58,9 +55,7 @@ class GenerationFence:
 
         A new node may have the ID and address of a lost one. The other lost nodes would then send it their log.
         """
-        # Members of older versions could not lift the fence if this node restarted while it catches up.
-        self._reported_generation = members.generation if members.format >= FIRST_FENCING_FORMAT else 0
-        self._format = members.format
+        self._reported_generation = members.generation
         self._is_listed = True
         self._publish(self.status.logged_generation, is_recovering=self.status.is_recovering)
 
@@ -86,24 +81,17 @@ class GenerationFence:
         if self.is_left_out:
             self._context.events.log(RaftEvent.FENCED, generation=self._reported_generation, advice=_ADVICE)
 
-    def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
-        """Return why a connection must be closed, or "". `status` is None if the peer's version reports none."""
+    def find_rejection_reason(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> str:
+        """Return why a connection must be closed, or ""."""
         own_status = self.status
         if own_status.is_recovering and peer not in self._members and not self._has_logged_recovery(status):
             return PEER_NOT_LISTED
-        if status is None:
-            if self.is_left_out:
-                return NODE_OUTDATED
-            is_too_old = own_status.committed_generation and self._format >= FIRST_FENCING_FORMAT
-            return PEER_OUTDATED if is_too_old else ""
         if not _accepts(status, own_status, is_dialer=not is_dialed):
             return NODE_OUTDATED
         return "" if _accepts(own_status, status, is_dialer=is_dialed) else PEER_OUTDATED
 
-    def _has_logged_recovery(self, status: GenerationStatus | None) -> bool:
+    def _has_logged_recovery(self, status: GenerationStatus) -> bool:
         """Return whether a peer has this node's recovery or a later one. It may have joined since, and be leader."""
-        if status is None:
-            return False
         generation = status.logged_generation
         return generation == self._members.generation or generation > self.status.logged_generation
 
@@ -122,13 +110,13 @@ class GenerationFence:
             self._context.network.announce_generation(status)
 
 
-def accepts_at_hint(node: GenerationStatus, peer: GenerationStatus | None) -> bool:
+def accepts_at_hint(node: GenerationStatus, peer: GenerationStatus) -> bool:
     """Return whether `node` may greet a peer that it dialed at an address hint instead of the stored address.
 
     The greeting would tell an outdated peer that it is a member, but that peer may be a lost node whose ID was reused.
     During a recovery, only the addresses in `peers.json` count, so that a rehearsal on a copy cannot reach production.
     """
-    if peer is None or peer.is_recovering or node.is_recovering:
+    if peer.is_recovering or node.is_recovering:
         return False
     return peer.logged_generation >= node.logged_generation
 

@@ -5,7 +5,7 @@ See docs/design/consensus.md#who-leads.
 
 from typing import Final
 
-from strongroom_cluster.health.conditions import Condition, NodeConditions, Severity
+from strongroom_cluster.health.conditions import NodeConditions, Severity
 from strongroom_cluster.health.handover import HandoverPolicy, NodeReport
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
@@ -48,11 +48,10 @@ class RaftHandover:
         elif raft.leader is not None and (now() >= self._next_report_at or raft.term != self._reported_term):
             self._next_report_at = now() + REPORT_INTERVAL_SECONDS
             self._reported_term = raft.term
-            conditions = self._context.conditions.read()
             message = wire.DiskHealthReport(
-                round(self._context.disk_health.latency_seconds * 1000),
-                conditions.severity >= Severity.CORRUPT,
-                tuple(sorted(conditions)),
+                latency_milliseconds=round(self._context.disk_health.latency_seconds * 1000),
+                is_hung=False,
+                conditions=tuple(sorted(self._context.conditions.read())),
             )
             self._context.network.send(raft.leader, message)
 
@@ -61,8 +60,7 @@ class RaftHandover:
         progress = self._configuration.progress.get(peer)
         if progress is None:
             return
-        is_older_hung = message.is_hung and not message.conditions
-        progress.reported_conditions = NodeConditions([Condition.DISK_HUNG] if is_older_hung else message.conditions)
+        progress.reported_conditions = NodeConditions(message.conditions)
         progress.latency_seconds = message.latency_milliseconds / 1000
         progress.reported_at = now()
 

@@ -3,7 +3,6 @@
 The encoding cannot name a type or a function, so a peer's bytes either decode to a message or are rejected.
 """
 
-from collections.abc import Mapping
 from typing import Annotated, Final, get_args
 
 import msgpack
@@ -18,8 +17,6 @@ from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIN
 # The largest entry plus its envelope. All other messages are far smaller.
 FRAME_BYTES_MAX: Final = COMMAND_BYTES_MAX + (64 << 10)
 ENTRIES_MAX: Final = 4096
-# The first format whose nodes send `GenerationStatus`.
-FIRST_FENCING_FORMAT: Final = 6
 # The start of a frame body that holds the array's header, the code and the term, which take 11 bytes at most.
 HEAD_BYTES: Final = 16
 
@@ -126,7 +123,7 @@ class SnapshotAck(_RaftMessage, frozen=True, tag=8):
     """The InstallSnapshot response: the next expected offset of the snapshot at `last_included_index`.
 
     With index 0 and round 0, it is a *receipt*: the leader's data is arriving. No snapshot or round has that number, so
-    a leader of any release counts a receipt as contact, and confirms no entry or read with it.
+    a leader counts a receipt as contact, and confirms no entry or read with it.
     """
 
     term: Number
@@ -191,7 +188,7 @@ class DiskHealthReport(_RaftMessage, frozen=True, tag=15):
     """A follower's periodic report on its health. It affects only which node should lead, so it needs no term."""
 
     latency_milliseconds: Number
-    is_hung: bool  # for 0.6.0, which takes it to mean that the node cannot lead
+    is_hung: bool  # unused and always false; it holds its position in the array
     conditions: ConditionNames = ()
 
 
@@ -227,22 +224,10 @@ _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Messag
 # The messages that can be large. Only a leader sends them, and their first field is its term.
 _BULK_CODES: Final = tuple(kind.__struct_config__.tag for kind in (AppendEntries, SnapshotChunk, StagedSnapshotChunk))
 
-# The number of fields in each message of the first release. Never add to this table.
-_FIRST_RELEASE_FIELD_COUNTS: Final[Mapping[type[formats.WireMessage], int]] = {
-    AppendEntries: 6, AppendResponse: 5, VoteRequest: 4, Vote: 1, PreVoteRequest: 3, PreVote: 3, TimeoutNow: 1,
-    SnapshotChunk: 7, SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagedSnapshotChunk: 6, StageAck: 6,
-    StageCancel: 2,
-    }  # fmt: skip
-
 _decode = msgspec.msgpack.Decoder(Message).decode
 
 encode = msgspec.msgpack.Encoder().encode
 """Encode a message as a frame body."""
-
-
-def encode_for_first_release(message: Message) -> bytes | None:
-    """Encode a message for a node of the first release. Return None if that release lacks the message type."""
-    return formats.encode_for_oldest_format(message, _FIRST_RELEASE_FIELD_COUNTS)
 
 
 def decode(body: bytes) -> Message:

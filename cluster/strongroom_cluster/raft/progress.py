@@ -103,7 +103,7 @@ class FollowerProgress:
     probe_round: int = 0  # rejections from earlier rounds are already handled
     disk_status: DiskStatus = DiskStatus.SUFFICIENT  # its reported disk status
     reported_conditions: NodeConditions = HEALTHY
-    latency_seconds: float | None = None  # of its disk; None until it reports its health, which 0.5.0 never does
+    latency_seconds: float | None = None  # of its disk; None until it reports its health
     reported_at: float = 0.0
     snapshot: OutgoingSnapshot | None = None
     catchup_index: int = 0  # the index of its snapshot, until it has acknowledged all applied entries; otherwise 0

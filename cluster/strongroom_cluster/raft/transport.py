@@ -13,12 +13,11 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, Protocol, cast
 
-from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
+from strongroom_cluster.formats import PREVIOUS_FORMAT, build_alpn_protocols
 from strongroom_cluster.network.identity import PeerState
 from strongroom_cluster.network.identity_guard import compute_fingerprint
 from strongroom_cluster.raft.fence import accepts_at_hint
 from strongroom_cluster.raft.messages import (
-    FIRST_FENCING_FORMAT,
     FRAME_BYTES_MAX,
     HEAD_BYTES,
     GenerationStatus,
@@ -28,7 +27,6 @@ from strongroom_cluster.raft.messages import (
     NotMember,
     decode,
     encode,
-    encode_for_first_release,
     peek_leader_term,
 )
 from strongroom_cluster.raft.stats import PeerTraffic
@@ -44,7 +42,7 @@ from strongroom_storage.aligned_timers import sleep_aligned
 PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")
 
 # The greeting tells the dialer that its certificate was accepted; in TLS 1.3 the client's handshake completes before
-# that. After a quorum recovery, the sender's `GenerationStatus` follows in the same frame, if the peer reads it.
+# that. After a quorum recovery, the sender's `GenerationStatus` follows in the same frame.
 GREETING: Final = b"strongroom-raft/1"
 _GREETING_BYTES_MAX: Final = 128  # a status has at most 21 bytes today
 _LENGTH_BYTES: Final = 4
@@ -93,8 +91,8 @@ class TransportReceiver(Protocol):
         """Handle a peer's generations, before its other messages. `is_dialed` means that this node connected to it."""
         ...
 
-    def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
-        """Return why a quorum recovery rules out a connection, or "". Peers of older versions have no `status`."""
+    def find_rejection_reason(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> str:
+        """Return why a quorum recovery rules out a connection, or ""."""
         ...
 
     def on_connected(self, peer: str, peer_format: int) -> None:
@@ -207,9 +205,9 @@ class MTLSTransport:
         self.generation_status = status
         self._rejected_until.clear()
         for link in self._open_links:
-            if link.is_hinted and not accepts_at_hint(status, link.peer_status):
+            if link.is_hinted and not (link.has_received_greeting and accepts_at_hint(status, link.peer_status)):
                 link.abort()
-            elif link.peer_format >= FIRST_FENCING_FORMAT:
+            else:
                 link.send_message(status)
         for link in list(self._links.values()):
             self._enforce_fence(link)
@@ -256,7 +254,7 @@ class MTLSTransport:
                         await self._dial(peer, hint)
                 except (OSError, TimeoutError, ValueError, CertificateInvalid) as error:
                     if isinstance(error, ssl.SSLError | CertificateInvalid):
-                        self.rejection_log.report_rejection(str(error), peer)
+                        self.rejection_log.report_error(error, peer)
                     elif now() - last_connected_at >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
                         self._receiver.on_unreachable(peer, hint or self._addresses[peer], str(error) or "no response")
             await asyncio.sleep(redial_seconds)
@@ -282,6 +280,8 @@ class MTLSTransport:
         loop = asyncio.get_running_loop()
         connect = partial(loop.create_connection, lambda: link, ssl=self._context, server_hostname="strongroom")
         await dial_peer(hint or self._addresses[peer], connect)
+        if link.handshake_error is not None:
+            raise link.handshake_error
         if link.peer != peer:
             link.abort()
             raise CertificateInvalid("a different node responds at this address")
@@ -318,6 +318,7 @@ class MTLSTransport:
             self._receiver.on_disconnected(peer)
             previous_link.abort()
         self._links[peer] = link
+        self.rejection_log.unsupported_peers.discard(peer)
         link.traffic = self.traffic.setdefault(peer, link.traffic)
         self._receiver.on_connected(peer, link.peer_format)
 
@@ -357,7 +358,7 @@ class MTLSTransport:
 
     def check_generation(self, link: "_Link") -> None:
         """Report the generations of a link's peer, and close the link if they rule it out."""
-        if self._receiver is not None and link.peer_status is not None:
+        if self._receiver is not None:
             self._receiver.on_peer_generation(link.peer, link.peer_status, is_dialed=link.is_dialed)
         self._enforce_fence(link)
 
@@ -373,7 +374,7 @@ class MTLSTransport:
 
     def _delay_redial(self, peer: str) -> None:
         link = self._links.get(peer)
-        is_recovering = link is not None and link.peer_status is not None and link.peer_status.is_recovering
+        is_recovering = link is not None and link.peer_status.is_recovering
         delay = RECOVERY_REDIAL_SECONDS if is_recovering else NOT_MEMBER_REDIAL_SECONDS
         self._rejected_until[peer] = asyncio.get_running_loop().time() + delay
 
@@ -414,8 +415,9 @@ class _Link(asyncio.Protocol):
         self.peer = ""
         self.fingerprint = ""  # of the peer's certificate
         self.received_at = time.monotonic()
-        self.peer_format = OLDEST_FORMAT  # the latest format version that the peer supports
-        self.peer_status: GenerationStatus | None = None  # None if the peer's version reports none
+        self.peer_format = PREVIOUS_FORMAT  # the latest format version that the peer supports
+        self.peer_status = GenerationStatus()
+        self.handshake_error: CertificateInvalid | None = None  # for the dialer; the listener checks for itself
         self.traffic = PeerTraffic()
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
@@ -428,7 +430,7 @@ class _Link(asyncio.Protocol):
         try:
             self.peer, self.peer_format = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
-            self._owner.rejection_log.report_rejection(str(error), str(transport.get_extra_info("peername")))
+            self.handshake_error = error
             self.abort()
             return
         self.fingerprint = compute_fingerprint(transport.get_extra_info("ssl_object"))
@@ -443,14 +445,11 @@ class _Link(asyncio.Protocol):
     def send_greeting(self) -> None:
         """Send the first frame."""
         status = self._owner.generation_status
-        has_status = self.peer_format >= FIRST_FENCING_FORMAT and status != GenerationStatus()
-        self.send(GREETING + encode(status) if has_status else GREETING)
+        self.send(GREETING if status == GenerationStatus() else GREETING + encode(status))
 
     def send_message(self, message: Message) -> None:
-        """Send a message in a format version that the peer supports. Drop it if the peer does not know its type."""
-        body = encode(message) if self.peer_format > OLDEST_FORMAT else encode_for_first_release(message)
-        if body is not None:
-            self.send(body)
+        """Send a message. A peer ignores the types and fields that its version lacks."""
+        self.send(encode(message))
 
     def send(self, body: bytes) -> None:
         """Write a frame, unless the peer has stopped reading."""
@@ -534,7 +533,7 @@ class _Link(asyncio.Protocol):
             status = GenerationStatus() if body == GREETING else decode(body[len(GREETING) :])
             if type(status) is not GenerationStatus:
                 raise MessageInvalid("the peer's greeting is malformed")
-            self.peer_status = status if self.peer_format >= FIRST_FENCING_FORMAT else None
+            self.peer_status = status
             self.has_received_greeting = True
             self._owner.register_link(self)
         else:

@@ -272,41 +272,6 @@ class ReplicaAgent:
                     pin.repair_error = await self._try_source(source, pin.changes, outcome.agreed_digest)
         pin.close()
 
-    async def check_without_peers(self) -> bool:
-        """Check and repair the store from this node's files or the database, and return whether it is intact now.
-
-        A record that still fails to decrypt is corrupt in the log too, so it no longer makes this node a suspect.
-        """
-        replica = self._replica
-        keys = set(replica.barrier.unreadable.list_keys())
-        if replica.checker is None:
-            problem = await self._compare_with_database()
-        else:
-            await replica.checker.check()
-            problem = self.describe_file_problems()
-        if problem:
-            _log.error("store may be corrupt, and cannot be repaired without comparing replicas", reason=problem)
-        else:
-            self._shared_keys = keys.intersection(replica.barrier.unreadable.list_keys())
-        return not problem
-
-    async def _compare_with_database(self) -> str:
-        """Reload the store if it differs from the database. Return why that failed, or ""."""
-        replica = self._replica
-        if replica.load_from_database is None:
-            return "there is no other copy"
-        index = replica.machine.applied_index
-        try:
-            with closing(replica.backend.open_read_view()) as view:
-                digest = await ReplicaScan(view).compute_digest()
-            if digest == await self.repairer.hash_copy(replica.load_from_database, index):
-                return ""
-        except (ClusterError, StorageError, OSError) as error:
-            return str(error) or type(error).__name__
-        if replica.log.leader != replica.node_id:  # an active node serves until the new copy is ready
-            replica.quarantine.enter("the local copy differs from the database")
-        return await self.reload_from_database()
-
     async def reload_from_database(self) -> str:
         """Repair the store without another node. Return why that failed, or ""."""
         source = self._replica.load_from_database

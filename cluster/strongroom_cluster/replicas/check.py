@@ -79,7 +79,7 @@ class ClusterCheck:
         return next(self._chunks, b"")
 
     async def _await_file_check(self, node_id: str, query: FileQuery) -> None:
-        with suppress(ClusterError):  # the node is unreachable or of an earlier release
+        with suppress(ClusterError):  # the node is unreachable
             while (await self._query_node(node_id, query)).is_repairing:
                 pass
 

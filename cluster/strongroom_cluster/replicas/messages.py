@@ -1,14 +1,11 @@
 """The messages of a check, which travel over the forwarding connections. `index` is that of the check record."""
 
 from collections.abc import Awaitable, Callable
-from typing import Final
 
 from msgspec import Struct
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.replicas.decision import ReplicaState
-
-FIRST_CHECK_FORMAT: Final = 6
 
 
 class CheckFailed(ClusterError):
@@ -24,7 +21,7 @@ class CheckRequest(Struct, frozen=True, tag="request"):
 class FileQuery(Struct, frozen=True, tag="files"):
     """From the active node, before the check record: verify and repair the files, and report the progress.
 
-    The queries of one check have the same `after_index`. Release 0.6.0 rejects this message.
+    The queries of one check have the same `after_index`.
     """
 
     after_index: int

@@ -15,7 +15,6 @@ from strongroom_cluster.replicas.agent import ReplicaAgent
 from strongroom_cluster.replicas.check import ClusterCheck
 from strongroom_cluster.replicas.decision import ReplicaState
 from strongroom_cluster.replicas.messages import (
-    FIRST_CHECK_FORMAT,
     CheckFailed,
     CheckMessage,
     CheckOutcome,
@@ -80,11 +79,6 @@ class ReplicaChecks:
         replica.barrier.unreadable.on_found.append(lambda _key: self._require_check())
 
     @property
-    def is_supported(self) -> bool:
-        """Return whether all members have a version that takes part in checks."""
-        return self.replica.log.members.format >= FIRST_CHECK_FORMAT
-
-    @property
     def is_busy(self) -> bool:
         """Return whether this active node is running a check, or is about to."""
         return self.running_check is not None or self._requested.is_set()
@@ -98,7 +92,7 @@ class ReplicaChecks:
 
     def may_promote(self, node_id: str) -> bool:
         """Return whether a learner matched in this node's last check. If not, request one from time to time."""
-        if not self.is_supported or node_id in self._verified_learners:
+        if node_id in self._verified_learners:
             return True
         if time.monotonic() >= self._learner_retry_at.get(node_id, 0.0) and not self.is_busy:
             self._learner_retry_at[node_id] = time.monotonic() + _LEARNER_RETRY_SECONDS
@@ -120,7 +114,7 @@ class ReplicaChecks:
         while True:
             is_requested = await _wait_and_clear(self._requested, _SCHEDULE_POLL_SECONDS)
             age_seconds = abs(self._now() - (read_result(self.replica.barrier).time or started_at))
-            if self.is_supported and (is_requested or age_seconds >= CHECK_INTERVAL_SECONDS):
+            if is_requested or age_seconds >= CHECK_INTERVAL_SECONDS:
                 await self._run_check()
 
     async def _run_check(self) -> None:
@@ -165,13 +159,10 @@ class ReplicaChecks:
             await asyncio.wait([daily_task])
 
     async def _check_files_daily(self) -> None:
-        """Verify this node's files on its own schedule, which needs neither an active node nor a format."""
+        """Verify this node's files on its own schedule, which needs no active node."""
         while True:
             await asyncio.sleep(CHECK_INTERVAL_SECONDS)
-            if self.is_supported or self.replica.checker is None:
-                await self.agent.check_files()
-            else:  # no comparison reads the store
-                await self.replica.checker.check()
+            await self.agent.check_files()
             if self.agent.describe_file_problems():
                 self._require_check()  # its result raises the alert
 
@@ -204,11 +195,6 @@ class ReplicaChecks:
                 return False  # its start has verified the files
         return self.agent.checked_index <= self._needed_after_index
 
-    def _needs_check_without_peers(self) -> bool:
-        """Return whether no comparison will resolve a suspicion, which would hold up compaction and joins."""
-        quarantine = self.replica.quarantine
-        return not (self.is_supported or quarantine.is_active) and (quarantine.has_mismatch or quarantine.is_suspect())
-
     async def _request_until_checked(self) -> None:
         replica = self.replica
         delay = RETRY_SECONDS_MIN
@@ -218,7 +204,7 @@ class ReplicaChecks:
             delay_max = _UNSENT_RETRY_SECONDS_MAX
             if replica.quarantine.is_active and leader == replica.node_id:
                 leader = None  # it serves nothing, and hands over if it can
-            if leader is not None and self.is_supported:
+            if leader is not None:
                 leader_seen_at = time.monotonic()
                 with suppress(ClusterError):
                     await self._send(leader, CheckRequest(self._needed_after_index))
@@ -226,8 +212,6 @@ class ReplicaChecks:
             elif replica.quarantine.is_active and time.monotonic() - leader_seen_at >= LEADERLESS_SECONDS:
                 await self._reload_without_leader()
                 leader_seen_at = time.monotonic()
-            elif self._needs_check_without_peers() and not await self.agent.check_without_peers():
-                delay_max = RETRY_SECONDS_MAX
             delay = min(delay, delay_max)
             delay = RETRY_SECONDS_MIN if await _wait_and_clear(self._need_changed, delay) else 2 * delay
 

@@ -31,11 +31,7 @@ from strongroom_storage.crypto.secret import SecretBytes
 
 SOCKET_TIMEOUT_SECONDS: Final = 2.0
 RECONNECT_DELAY_SECONDS: Final = 0.5
-OLDER_PEER_RECONNECT_DELAY_SECONDS: Final = 5.0
 _UNACKNOWLEDGED_MILLISECONDS_MAX: Final = 5000
-
-# An ALPN protocol that every release accepts. An older node logs a rejection if it knows no offered protocol.
-_FALLBACK_PROTOCOL: Final = "strongroom-forward/1"
 
 
 def encode_settings(credentials: NodeCredentials, addresses: Collection[str]) -> bytes:
@@ -62,19 +58,15 @@ class StallReporter:
     def __init__(self, heartbeat: SharedHeartbeat, stat_descriptor: int, credentials: NodeCredentials) -> None:
         self._heartbeat = heartbeat
         self._stat_descriptor = stat_descriptor
-        self._context = create_tls_context(credentials, is_server=False, protocols=(PROTOCOL, _FALLBACK_PROTOCOL))
+        self._context = create_tls_context(credentials, is_server=False, protocols=(PROTOCOL,))
 
     def report_to(self, address: str) -> None:
         """Stay connected to the peer at `address` (host:port), and send it notices. Never returns."""
         while True:
-            delay = RECONNECT_DELAY_SECONDS
             # The node's own connections to this peer log why it is unreachable.
             with suppress(OSError, ValueError), self._connect(address) as connection:
-                if connection.selected_alpn_protocol() == PROTOCOL:
-                    self._send_notices(connection)
-                else:
-                    delay = OLDER_PEER_RECONNECT_DELAY_SECONDS
-            time.sleep(delay)
+                self._send_notices(connection)
+            time.sleep(RECONNECT_DELAY_SECONDS)
 
     def _connect(self, address: str) -> ssl.SSLSocket:
         """Connect to a node of this cluster. Which one it is does not matter, because a notice is not secret."""

@@ -21,13 +21,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import PREVIOUS_RELEASE
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.crypto.secret import SecretBytes
 
 # How long a connection stays open after the CA of the peer's certificate is retired, so that the peer can reconnect
 # with its new certificate.
 RETIRED_CA_GRACE_SECONDS: Final = 5.0
-# Releases up to 0.6.0 check the dates. The second is RFC 5280's value for a certificate without an expiry.
+# No node checks the dates. The second is RFC 5280's value for a certificate without an expiry.
 _NOT_BEFORE: Final = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 _NOT_AFTER: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
 _CA_NAME: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom cluster")])
@@ -35,6 +36,16 @@ _CA_NAME: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom
 
 class CertificateInvalid(ClusterError):
     """A certificate is not valid for a node of this cluster."""
+
+
+class ReleaseUnsupported(CertificateInvalid):
+    """The node `peer` has a valid certificate, but no protocol in common with this node."""
+
+    def __init__(self, peer: str) -> None:
+        super().__init__(
+            f"the peer has no protocol in common with this node, like any release before {PREVIOUS_RELEASE}"
+        )
+        self.peer = peer
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,21 +107,26 @@ def issue_node_certificate(ca: ClusterCA, node_id: str, *, other_ca: bytes = b""
     return NodeCredentials(pem, _encode_key(key), ca.certificate + other_ca)
 
 
+def _read_node_id(tls: ssl.SSLObject) -> str:
+    """Return the node ID in the peer's certificate. Raises CertificateInvalid unless it names exactly one node."""
+    certificate = tls.getpeercert() or {}
+    match certificate.get("subjectAltName", ()):
+        case (("DNS", str(name)),) if name:
+            return name
+        case _:
+            raise CertificateInvalid("the peer certificate must have exactly one DNS SAN, the node ID")
+
+
 def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:
     """Return the node ID in the peer's certificate and the format version negotiated through ALPN.
 
-    Raises CertificateInvalid unless the certificate names exactly one node and one of `protocols` was negotiated.
+    Raises CertificateInvalid, or ReleaseUnsupported if none of `protocols` was negotiated.
     """
+    node_id = _read_node_id(tls)
     peer_format = protocols.get(tls.selected_alpn_protocol() or "")
     if peer_format is None:
-        raise CertificateInvalid("the peer uses an unsupported protocol or version")
-    certificate = tls.getpeercert() or {}
-    names = certificate.get("subjectAltName", ())
-    match names:
-        case (("DNS", str(name)),) if name:
-            return name, peer_format
-        case _:
-            raise CertificateInvalid("the peer certificate must have exactly one DNS SAN, the node ID")
+        raise ReleaseUnsupported(node_id)
+    return node_id, peer_format
 
 
 def claims_node_id(der: bytes, node_id: str) -> bool:

@@ -73,7 +73,7 @@ class BalancerContacts:
 def select_balanced_nodes(statuses: Mapping[str, BalancerStatus | None], balanced: set[str]) -> set[str]:
     """Return the members that the balancer is expected to use. `balanced` is the previous result.
 
-    `statuses` has every member, with None for one that is silent, unhealthy or of an earlier version. None is selected
+    `statuses` has every member, with None for one that is silent or unhealthy. None is selected
     until the balancer uses two standbys at once, or the only one, because it may follow the active node.
     """
     known = {node_id: status for node_id, status in statuses.items() if status is not None}

@@ -22,14 +22,8 @@ from strongroom_storage.crypto.secret import SecretBytes
 _log = structlog.get_logger("core.ha")
 
 ROTATION_INTERVAL_SECONDS: Final = 365 * 86_400.0
-TRUST_DELAY_SECONDS: Final = 86_400.0
-"""The delay after which a member that runs Strongroom's first release is assumed to trust a new CA.
-
-That release does not report which CAs it trusts.
-"""
-
 _FUTURE_SECONDS_MAX: Final = 86_400.0
-"""Releases up to 0.6.0 backdate a CA by this much, and reject it before that date."""
+"""A CA that is dated further ahead was generated under a wrong clock, and its rotation would be late."""
 
 _PREFIX: Final = "core/raft/"
 _PATH: Final = "authorities"
@@ -63,28 +57,23 @@ def is_rotation_due(cas: Sequence[StoredCA], now: float) -> bool:
     return not cas or not -_FUTURE_SECONDS_MAX < now - cas[-1].created_at < ROTATION_INTERVAL_SECONDS
 
 
-def append_ca(cas: Sequence[StoredCA], added: StoredCA, now: float) -> tuple[StoredCA, ...]:
+def append_ca(cas: Sequence[StoredCA], added: StoredCA) -> tuple[StoredCA, ...]:
     """Return the CAs with `added` appended, dropping those from which no member can have a certificate.
 
-    A member may present a certificate from the oldest CA or the signing CA. A member that runs the first release may
-    present one from the latest CA that is older than `TRUST_DELAY_SECONDS`.
+    A member may present a certificate from the oldest CA or the signing CA.
     """
     if not cas:
         return (replace(added, is_signing=True),)
-    trusted_by_delay = [stored_ca for stored_ca in cas if now - stored_ca.created_at >= TRUST_DELAY_SECONDS][-1:]
-    in_use = (cas[0], find_signing_ca(cas), *trusted_by_delay)
+    in_use = (cas[0], find_signing_ca(cas))
     return (*(stored_ca for stored_ca in cas if stored_ca in in_use), added)
 
 
-def advance_rotation(cas: tuple[StoredCA, ...], members: Collection[NodeRecord], now: float) -> tuple[StoredCA, ...]:
+def advance_rotation(cas: tuple[StoredCA, ...], members: Collection[NodeRecord]) -> tuple[StoredCA, ...]:
     """Return the CAs after the next rotation step, or unchanged unless all `members` have reported being ready."""
     latest, signing_ca = cas[-1], find_signing_ca(cas)
     if signing_ca is not cas[0] and all(member.issuing_ca == signing_ca.fingerprint for member in members):
         return cas[cas.index(signing_ca) :]
-    is_past_trust_delay = now - latest.created_at >= TRUST_DELAY_SECONDS
-    if not latest.is_signing and all(
-        member.trusted_ca == latest.fingerprint or (is_past_trust_delay and not member.trusted_ca) for member in members
-    ):
+    if not latest.is_signing and all(member.trusted_ca == latest.fingerprint for member in members):
         return (*cas[:-1], replace(latest, is_signing=True))
     return cas
 
@@ -128,14 +117,14 @@ class ClusterCAStore:
 
     def build_rotated_record(self) -> dict[str, bytes]:
         """Return the storage record with a new CA added, to be written together with a new root key."""
-        return {_PREFIX + _PATH: msgpack.encode(append_ca(self.all, self._generate_ca(), self._now()))}
+        return {_PREFIX + _PATH: msgpack.encode(append_ca(self.all, self._generate_ca()))}
 
     async def start_rotation(self) -> None:
         """Start a CA rotation now. Call on the active node."""
         added = self._generate_ca()
         with self._view.transaction() as tx:
             stored = tx.get_cached(_PATH, _decode_cas) or ()
-            tx.put(_PATH, msgpack.encode(append_ca(stored, added, self._now())))
+            tx.put(_PATH, msgpack.encode(append_ca(stored, added)))
         await tx.commit()
         _log.info("cluster CA created", trusted=len(self.all))
 
@@ -147,11 +136,11 @@ class ClusterCAStore:
         if not self.all or (self._is_time_trusted() and is_rotation_due(self.all, self._now())):
             await self.start_rotation()
         cas = self.all
-        if len(cas) < 2 or advance_rotation(cas, members, self._now()) == cas:
+        if len(cas) < 2 or advance_rotation(cas, members) == cas:
             return
         with self._view.transaction() as tx:
             stored = tx.get_cached(_PATH, _decode_cas) or ()
-            rotated_cas = advance_rotation(stored, members, self._now()) if stored else stored
+            rotated_cas = advance_rotation(stored, members) if stored else stored
             tx.put(_PATH, msgpack.encode(rotated_cas))
         await tx.commit()
         if len(rotated_cas) < len(stored):

@@ -38,7 +38,7 @@ class NodeRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def cluster_endpoint(self) -> str:
-        """Return the cluster address as host:port. Older nodes send the scheme as it is configured."""
+        """Return the cluster address as host:port. An old record has the scheme as it was configured."""
         return self.cluster_address.rpartition("://")[2]
 
 

@@ -1,7 +1,7 @@
 """This node's view of its peers: their conditions, disk status and replication lag.
 
-Every node receives its peers' reports. The active node also receives echoes, which add the details, and are all that
-0.6.0 sends. The view is only in memory, because storing it would cost a log entry per node every second.
+Every node receives its peers' reports. The active node also receives echoes, which add the details. The view is only
+in memory, because storing it would cost a log entry per node every second.
 """
 
 import shutil
@@ -44,15 +44,13 @@ SAMPLES_MAX: Final = 1800
 
 
 class NodeStatus(Struct, frozen=True, kw_only=True):
-    """The part of an echo that is not persisted. Every field is None in the echo of an older node."""
+    """The part of an echo that is not persisted. Every field is None if the status is unknown."""
 
     applied_index: int | None = None
     disk_status: str | None = None
     disk_free_bytes: int | None = None
     disk_latency_seconds: float | None = None  # for a database storage; Raft has its own message
-    is_disk_hung: bool | None = None
     format_limit: int | None = None  # `max_storage_format`, or else the latest format of the node's version
-    are_reads_failing: bool | None = None  # for example in quarantine, or without a connection to the database
     conditions: ConditionNames | None = None
     connected_voters: tuple[str, ...] | None = None  # only with Raft
     problems: bytes | None = None  # decoded separately, so that an invalid list hides no condition
@@ -61,21 +59,9 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     instance_id: str | None = None  # random for each start of the server
     balancer: BalancerStatus | None = None
 
-    def get_latest_format(self) -> int:
-        """Return the latest format of a node that reports its limit. Of those, only 0.6.0 does not report this too."""
-        return self.latest_format or 6
-
     def get_conditions(self) -> NodeConditions:
-        """Return the node's conditions. 0.6.0 reports them, and reads ours, in the other fields."""
-        if self.conditions is not None:
-            return NodeConditions(self.conditions)
-        fields = {
-            Condition.DISK_LOW: self.disk_status == "low",
-            Condition.DISK_FULL: self.disk_status == "full",
-            Condition.DISK_HUNG: self.is_disk_hung,
-            Condition.READS_FAILING: self.are_reads_failing,
-        }
-        return NodeConditions(condition for condition, is_present in fields.items() if is_present)
+        """Return the node's conditions."""
+        return NodeConditions(self.conditions or ())
 
 
 class _Echo(NamedTuple):
@@ -94,13 +80,11 @@ def measure_free_bytes(directory: Path) -> int | None:
 
 
 def build_status(conditions: NodeConditions, **fields: Any) -> NodeStatus:
-    """Return a status with these conditions, also in the fields that 0.6.0 reads."""
+    """Return a status with these conditions, and the disk status that follows from them."""
     is_low = Condition.DISK_LOW in conditions
     return NodeStatus(
         conditions=tuple(sorted(conditions)),
         disk_status="full" if Condition.DISK_FULL in conditions else "low" if is_low else "ok",
-        is_disk_hung=Condition.DISK_HUNG in conditions,
-        are_reads_failing=not conditions.can_serve,  # so that 0.6.0 does not count this node as a spare
         **fields,
     )
 
@@ -159,15 +143,14 @@ class StatusTracker:
     def _find_health(self, node_id: str) -> NodeReport | None:
         """Return a peer's health from its latest report or echo, whichever is newer."""
         echo = self._echoes.get(node_id)
-        latency_seconds = echo.status.disk_latency_seconds if echo else None
         report, time = self._peer_reports.get(node_id, (None, 0.0))
-        # 0.7.0 has its disk's latency only in the echo, so that one counts while it is current.
-        if echo and (report is None or time < echo.time + (0.0 if report.pace else ECHO_INTERVAL_SECONDS)):
+        if echo and (report is None or time < echo.time):
             conditions = echo.status.get_conditions()
+            latency_seconds = echo.status.disk_latency_seconds
             time = echo.time
         elif report:
             conditions = NodeConditions(report.conditions)
-            latency_seconds = report.disk_latency_seconds if report.pace else latency_seconds
+            latency_seconds = report.disk_latency_seconds
         else:
             return None
         if node_id in self.slow_nodes:

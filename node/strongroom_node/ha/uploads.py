@@ -23,7 +23,6 @@ from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.request import Upload
 
 UPLOAD_KIND: Final = "upload"
-REQUIRED_FORMAT: Final = 6
 
 CHUNK_BYTES: Final = 1 << 20
 """One chunk is in flight, so a round trip of 70 ms allows 15 MB/s."""

@@ -20,20 +20,6 @@ from strongroom_node.sdk.response import EncodedResponse
 ForwardFunction = Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
 """Sends a header and a payload to the active node, with a timeout in seconds."""
 
-_CEREMONY_PATHS: Final = frozenset(
-    f"sys/{name}"
-    for name in (
-        "generate-root/attempt",
-        "generate-root/update",
-        "rekey/init",
-        "rekey/update",
-        "rekey/verify",
-        "rekey-recovery-key/init",
-        "rekey-recovery-key/update",
-        "rekey-recovery-key/verify",
-    )
-)
-_METHODS: Final = {Operation.READ: "GET", Operation.UPDATE: "POST"}
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -53,8 +39,8 @@ class _WireRequest(Call, array_like=True):
 
 _decode: Final = msgspec.msgpack.Decoder(_WireRequest).decode
 _get_wire_fields: Final = attrgetter(*_WireRequest.__struct_fields__)
-_FIRST_RELEASE_ARRAY_HEADER: Final = b"\x9f"
-"""The msgpack header of a 15-element array. In the first release, a forwarded request had 15 fields.
+_SHORTEST_ARRAY_HEADER: Final = b"\x9f"
+"""The msgpack header of a 15-element array. Only the later fields of a forwarded request are optional.
 
 A longer array starts with a greater byte, so a request that starts with a smaller byte is malformed.
 """
@@ -90,7 +76,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
     """
     if len(data) > PAYLOAD_BYTES_MAX:
         raise ForwardedMessageInvalid("a forwarded request is too large")
-    if data[:1] < _FIRST_RELEASE_ARRAY_HEADER:
+    if data[:1] < _SHORTEST_ARRAY_HEADER:
         raise ForwardedMessageInvalid("a forwarded request is malformed")
     try:
         wire_request = _decode(data)
@@ -123,20 +109,6 @@ def unpack_response(reply: ForwardedResponse) -> tuple[EncodedResponse, int]:
     if not (status.isascii() and status.isdigit() and len(status) == 3 and index.isascii() and index.isdigit()):
         raise ForwardedMessageInvalid("a response is malformed")
     return EncodedResponse(int(status), reply.payload, content_type, headers or None), int(index)
-
-
-def convert_to_legacy_ceremony(data: bytes) -> bytes | None:
-    """Convert a ceremony step (rekey or generate-root) to the first release's format. Return None for other requests.
-
-    An active node of that release does not accept these steps as ordinary forwarded requests. It expects a separate
-    message type that holds the HTTP method, the path and the fields. Raises ForwardedMessageInvalid if the fields
-    are malformed.
-    """
-    if _decode(data).path not in _CEREMONY_PATHS:
-        return None  # without decoding the body, which may be large or malformed
-    request = decode_request(data)
-    method = _METHODS.get(request.operation, request.operation.value.upper())
-    return _encode((method, request.path, request.data))
 
 
 def _can_omit_fields(request: Request) -> bool:

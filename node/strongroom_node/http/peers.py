@@ -1,12 +1,10 @@
 """Handle messages from other nodes. Responses are encoded as for clients.
 
-The messages include forwarded requests, ceremony steps (such as rekey) and echoes (a standby's periodic report).
+The messages include forwarded requests and echoes (a standby's periodic report).
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Final
-
-import msgspec
+from typing import TYPE_CHECKING, Final
 
 from strongroom_cluster.forwarding.outcome import (
     ForwardedRequest,
@@ -14,7 +12,7 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardOutcomeUnknown,
     ForwardRejected,
 )
-from strongroom_node.core.ceremonies import endpoints, seal_peers
+from strongroom_node.core.ceremonies import seal_peers
 from strongroom_node.ha.address_change import ADDRESS_QUERY
 from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD, TERM_FIELD
 from strongroom_node.ha.peers.report import EXCHANGE_KIND
@@ -28,25 +26,15 @@ from strongroom_node.http.response import encode_response
 from strongroom_node.runtime import event_recording, usage_service
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
-from strongroom_node.sdk.request import Operation, Request, Upload
+from strongroom_node.sdk.request import Request, Upload
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.sites import service as sites
 from strongroom_node.system.audit import find as audit_find
-from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import CommitUnknown, StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
 
-_OPERATIONS: Final = {
-    "GET": Operation.READ,
-    "POST": Operation.UPDATE,
-    "PUT": Operation.UPDATE,
-    "PATCH": Operation.PATCH,
-    "DELETE": Operation.DELETE,
-    "LIST": Operation.LIST,
-    "SCAN": Operation.SCAN,
-}
 _TERM_DIGITS_MAX: Final = 19
 _REQUEST_ID_LENGTH_MAX: Final = 64
 
@@ -103,7 +91,6 @@ class PeerRequestHandler:
 
         event_log = core.components.node.event_log
         return {
-            "ceremony": lambda message: self._handle_legacy_ceremony(message.payload),
             "echo": lambda message: member.handle_echo(message.peer, message.payload),
             "audit": lambda message: core.audit_manager.anchors.handle_peer_links(message.peer, message.payload),
             "drill": receive_drill_outcome,
@@ -163,18 +150,6 @@ class PeerRequestHandler:
             raise
         except (RequestError, StorageError) as error:
             return build_request_error_response(error, request)
-
-    async def _handle_legacy_ceremony(self, payload: bytes) -> EncodedResponse:
-        """Handle a ceremony step in the first release's format, which does not identify the client."""
-        try:
-            method, path, fields = msgspec.msgpack.decode(payload, type=tuple[str, str, dict[str, Any] | None])
-        except msgspec.DecodeError as error:
-            raise BadRequest("the forwarded ceremony request is malformed") from error
-        operation = _OPERATIONS.get(method)
-        if operation is None or path not in endpoints.PATHS or path in endpoints.LOCAL_PATHS:
-            raise BadRequest("the forwarded ceremony has an unknown type")
-        request = Request(operation, path, fields or {}, random_uuid())
-        return encode_response(request.id, await self._core.dispatcher.handle_forwarded(request))
 
 
 def _parse_term(text: str, request_id: str) -> int:

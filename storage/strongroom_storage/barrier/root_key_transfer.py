@@ -1,8 +1,8 @@
 """Pass a new root key to unsealed nodes, encrypted under each key of their keyring. No I/O.
 
 Members send the new root key (the *successor*) over their cluster connections instead of storing it. If it were stored,
-anyone who once had a key of the keyring could decrypt it from any later copy of the store. Nodes of the first release
-expect it in a record, which is written only while the cluster contains such nodes.
+anyone who once had a key of the keyring could decrypt it from any later copy of the store. Format 1 did store it, so a
+node that replays an old log still reads that record. The next rekey deletes it.
 """
 
 from collections import deque
@@ -12,14 +12,11 @@ from typing import Final
 from strongroom_storage import codec
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER
+from strongroom_storage.entry import BODY_OFFSET
 from strongroom_storage.errors import CodecInvalid, FrameInvalid, RootKeyInvalid
 
 # This storage key is nested under the keyring's storage key, so that only the barrier can read or write the record.
 NEW_ROOT_KEY_STORAGE_KEY: Final = b"core/keyring/root-key"
-
-KEY_TRANSFER_FORMAT: Final = 2
-"""The first node format in which members send each other a new root key. Older nodes read it from the store."""
 
 CANDIDATES_MAX: Final = 4
 """How many pending root keys a node holds. No more rekeys than this are in flight at once."""
@@ -38,11 +35,6 @@ def decrypt_successor_key(keys: Mapping[int, AEAD], ciphertext: bytes) -> bytes:
         )
     except (CodecInvalid, FrameInvalid, StopIteration, TypeError, ValueError) as error:
         raise RootKeyInvalid("the root key was replaced, and its successor cannot be decrypted") from error
-
-
-def build_legacy_root_key_record(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
-    """Build the record, without its index, from which nodes of the first release read the new root key."""
-    return bytes([FLAGS_BARRIER]) + encrypt_successor_key(keys, root_key)
 
 
 class RootKeyCandidates:

@@ -10,11 +10,7 @@ from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm, RotationConfig
 from strongroom_storage.barrier.keys import BarrierKeys, build_record_prefix
 from strongroom_storage.barrier.plain import build_plain_operations
-from strongroom_storage.barrier.root_key_transfer import (
-    KEY_TRANSFER_FORMAT,
-    NEW_ROOT_KEY_STORAGE_KEY,
-    build_legacy_root_key_record,
-)
+from strongroom_storage.barrier.root_key_transfer import NEW_ROOT_KEY_STORAGE_KEY
 from strongroom_storage.barrier.write_fence import WriteFence
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
@@ -48,7 +44,6 @@ class StoredKeyring:
         log: WriteLog,
         keys: BarrierKeys,
         clock: Callable[[], float],
-        is_format_readable: Callable[[int], bool],
         fence: WriteFence,
     ) -> None:
         self._fence = fence
@@ -56,7 +51,6 @@ class StoredKeyring:
         self._log = log
         self._keys = keys
         self._clock = clock
-        self._is_format_readable = is_format_readable
         self._lock = asyncio.Lock()
 
     @property
@@ -128,19 +122,13 @@ class StoredKeyring:
             keyring = keys.require_keyring().with_counts(keys.get_encryption_counts())
             if self._fence.prefixes is None:
                 keyring = keyring.with_new_term(random_bytes(KEY_BYTES), self._clock())
-            # Members that are too old to receive the new root key from a peer read it from this record.
-            legacy_root_key_record = (
-                None
-                if self._is_format_readable(KEY_TRANSFER_FORMAT)
-                else build_legacy_root_key_record(keys.ciphers_by_term, root_key)
-            )
             keys.add_root_key_candidate(root_key)
             await self._store_keyring(
                 keyring,
                 root_key,
                 [
                     *build_plain_operations(plain_records or {}),
-                    (NEW_ROOT_KEY_STORAGE_KEY, legacy_root_key_record),
+                    (NEW_ROOT_KEY_STORAGE_KEY, None),  # format 1 stored the root key there
                     *_encrypt_records(keyring.active, encrypted_records or {}),
                 ],
             )

@@ -10,6 +10,7 @@ from structlog.testing import capture_logs
 from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 
+from strongroom_cluster.formats import PREVIOUS_FORMAT, PREVIOUS_RELEASE
 from strongroom_cluster.forwarding import frames, link, receiver, sender
 from strongroom_cluster.forwarding.abandonment import abandon_task
 from strongroom_cluster.forwarding.frames import RequestFrame, ResponseFrame, WelcomeFrame, encode
@@ -429,7 +430,6 @@ REQUEST_FRAME = encode(RequestFrame(1, 1000, {}, b"x"))
         (lambda: create_anonymous_context(ssl.TLSVersion.TLSv1_2), REQUEST_FRAME, "TLS handshake failed"),
         (lambda: create_client_context(ca=generate_ca()), REQUEST_FRAME, "TLS handshake failed"),
         (lambda: create_client_context("n9"), REQUEST_FRAME, "not a member"),
-        (lambda: create_client_context(alpn=""), REQUEST_FRAME, "unsupported protocol"),
         (create_client_context, (1 << 30).to_bytes(4, "big"), "too large"),
         (create_client_context, b"GET / HTTP/1.1\r\n\r\n", "too large"),
         (create_client_context, bytes(8), "frame is malformed"),
@@ -513,16 +513,14 @@ async def test_server_that_violates_the_protocol_is_rejected(standby: ForwardSen
     assert standby.rejection_log.count == 1
 
 
-@pytest.mark.parametrize(
-    ("peer_format", "half_close_seconds", "count"), [(1, 0, 0), (5, 0, 0), (6, 0, 1), (6, 3600, 0)]
-)
-async def test_disconnect_is_passed_on_unless_the_peer_is_older_or_it_is_a_half_close(
-    standby: ForwardSender, monkeypatch, peer_format, half_close_seconds, count
+@pytest.mark.parametrize(("half_close_seconds", "count"), [(0, 1), (3600, 0)])
+async def test_disconnect_is_passed_on_unless_it_is_a_half_close(
+    standby: ForwardSender, monkeypatch, half_close_seconds, count
 ) -> None:
     abandoned_tasks = []
     monkeypatch.setattr(receiver, "abandon_task", abandoned_tasks.append)
     monkeypatch.setattr(sender, "HALF_CLOSE_SECONDS", half_close_seconds)
-    active = ActiveNode(protocols=[f"strongroom-forward/{peer_format}"])
+    active = ActiveNode()
     try:
         request = await start_request(active, standby, do="wait")
         abandon_task(request)
@@ -532,6 +530,17 @@ async def test_disconnect_is_passed_on_unless_the_peer_is_older_or_it_is_a_half_
         assert len(abandoned_tasks) == count
     finally:
         await active.close()
+
+
+async def test_older_peer_gets_no_request_and_the_dial_error_names_the_release(standby: ForwardSender) -> None:
+    active = ActiveNode(protocols=[f"strongroom-forward/{PREVIOUS_FORMAT - 1}"])
+    try:
+        with pytest.raises(ForwardRejected):
+            await standby.forward("n1", active.address, {}, b"", 60)
+    finally:
+        await active.close()
+    assert f"before {PREVIOUS_RELEASE}" in standby.dial_errors["n1"]
+    assert standby.rejection_log.count == 0
 
 
 async def test_peer_is_unreachable_only_while_dials_keep_failing_and_no_link_works(active, standby, monkeypatch):

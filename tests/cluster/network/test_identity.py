@@ -15,7 +15,6 @@ from strongroom_cluster.network.identity import (
 
 OWNER = IdentityReport(fingerprints=frozenset({"new"}), view=ClusterView())
 DIALING_OWNER = replace(OWNER, is_dialing=True)
-OLDER_OWNER = replace(OWNER, view=None)
 OTHER = IdentityReport(view=ClusterView())
 DISCONNECTED = PeerState(durable_index=10, has_heartbeats=True)
 CONNECTED = replace(DISCONNECTED, link_fingerprint="old")
@@ -28,7 +27,6 @@ RAFT = {"is_raft_link": True}
     [
         pytest.param(OWNER, DISCONNECTED, RAFT, "confirmed", id="restarted"),
         pytest.param(DIALING_OWNER, CONNECTED, RAFT, "confirmed", id="half-open connection"),
-        pytest.param(OLDER_OWNER, CONNECTED, RAFT, "confirmed", id="older release"),
         pytest.param(OWNER, CONNECTED, {}, "confirmed", id="renewed certificate"),
         pytest.param(OWNER, DISCONNECTED, {"last_index": 9}, "confirmed", id="restored in place"),
         pytest.param(OTHER, DISCONNECTED, {}, "duplicate", id="copy"),
@@ -58,7 +56,6 @@ def test_process_is_rejected_only_with_evidence_of_another(report, state, detail
         (IdentityReport(is_own_query=True), ["duplicate"], "duplicate"),
         (OTHER, [], "duplicate"),
         (OTHER, ["duplicate", "confirmed"], "confirmed"),
-        (OLDER_OWNER, ["confirmed"], "confirmed"),
         (OWNER, ["confirmed"], "duplicate"),
         (None, ["uncontested", "connected"], "connected"),
         (None, ["connected", "outdated"], "outdated"),

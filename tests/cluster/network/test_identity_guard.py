@@ -11,20 +11,19 @@ from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 from support.servers.server import free_port
 
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_cluster.network import identity_guard, listener
 from strongroom_cluster.network.identity import DUPLICATE_EVENT, PROTOCOL, PeerState, Verdict
 from strongroom_cluster.network.identity_guard import IdentityGuard
-from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.tls import certificates
 from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_cluster.tls.credentials import create_tls_context
-from strongroom_cluster.tls.rejections import RejectionLog
 
 CA = generate_ca()
-RAFT = "strongroom-raft/6"
-FORWARDING = "strongroom-forward/6"
+RAFT = f"strongroom-raft/{LATEST_FORMAT}"
+FORWARDING = f"strongroom-forward/{LATEST_FORMAT}"
 STALLS = "strongroom-stalls/1"
 
 
@@ -194,17 +193,6 @@ async def test_returning_member_evicts_the_connections_of_its_copy(network):
     network.start_member()
     assert await network.is_accepted(network.member.credentials, STALLS)
     assert await read_byte(copy_reader) == b""
-
-
-async def test_member_of_an_older_release_is_recognized_by_its_handshake(network):
-    older = ClusterListener(
-        "127.0.0.1", network.member.connections.port, {FORWARDING: Echo}, network.member.credentials, RejectionLog()
-    )
-    older.start()
-    assert await network.is_accepted(network.member.credentials, RAFT)
-    assert not await network.is_accepted(issue_node_certificate(CA, "n1"), RAFT)
-    assert older.rejection_log.count == 0
-    await older.close()
 
 
 async def test_query_is_repeated_while_the_member_limits_its_handshakes(network):

@@ -29,19 +29,18 @@ OLD = wire.GenerationStatus()
 RECOVERING = wire.GenerationStatus(is_recovering=True)
 RECOVERED = wire.GenerationStatus(1000, 1000)
 FENCED = wire.GenerationStatus(0, 1000)
-NO_STATUS = None  # a node of 0.5.0 or earlier
 
 
 # The rules, in the simulator
 
 
-def build_fence(status, members_format=6):
+def build_fence(status):
     """Return the fence of n0, whose only peer is n1."""
     fence = PausedCluster(1).leader.configuration.fence
     fence.expect_cluster(Members())
     generation = 1001 if status.is_recovering else status.logged_generation
     fence.update(
-        Members({"n0": "h:0", "n1": "h:1"}, {}, generation, members_format),
+        Members({"n0": "h:0", "n1": "h:1"}, {}, generation),
         logged_generation=status.logged_generation,
         applied_generation=status.logged_generation,
         is_recovering=status.is_recovering,
@@ -56,24 +55,19 @@ def build_fence(status, members_format=6):
     ("own_status", "peer", "peer_status", "is_dialed", "reason"),
     [
         (OLD, "n7", OLD, False, ""),
-        (OLD, "n1", NO_STATUS, False, ""),
         (OLD, "n1", RECOVERING, False, ""),
         (OLD, "n1", FENCED, False, NODE_OUTDATED),
         (RECOVERING, "n1", OLD, False, ""),
-        (RECOVERING, "n1", NO_STATUS, False, ""),
         (RECOVERING, "n7", OLD, False, PEER_NOT_LISTED),
-        (RECOVERING, "n7", NO_STATUS, False, PEER_NOT_LISTED),
         (RECOVERING, "n7", RECOVERED, False, ""),
         (RECOVERED, "n1", OLD, False, PEER_OUTDATED),
         (RECOVERED, "n1", OLD, True, ""),
         (RECOVERED, "n1", RECOVERING, False, ""),
-        (RECOVERED, "n1", NO_STATUS, True, PEER_OUTDATED),
         (RECOVERED, "n7", OLD, False, PEER_OUTDATED),
         (RECOVERED, "n7", RECOVERED, False, ""),
         (FENCED, "n1", OLD, True, PEER_OUTDATED),
         (FENCED, "n1", RECOVERED, True, NODE_OUTDATED),
         (FENCED, "n1", RECOVERED, False, ""),
-        (FENCED, "n1", NO_STATUS, False, NODE_OUTDATED),
     ],
 )
 def test_connection_is_rejected_only_across_a_recovery(own_status, peer, peer_status, is_dialed, reason):
@@ -95,11 +89,10 @@ def test_survivor_that_missed_the_commit_of_its_recovery_accepts_only_new_member
     assert fence.find_rejection_reason("n7", peer_status, is_dialed=False) == reason
 
 
-@pytest.mark.parametrize(("members_format", "is_fenced"), [(5, False), (6, True)])
-def test_joining_node_is_fenced_only_if_all_members_report_generations(members_format, is_fenced):
-    fence = build_fence(OLD, members_format)
-    fence.expect_cluster(Members({"n1": "h:1"}, {"n0": "h:0"}, 1000, members_format))
-    assert fence.is_fenced is is_fenced
+def test_joining_node_is_fenced_until_it_has_the_generation_of_its_cluster():
+    fence = build_fence(OLD)
+    fence.expect_cluster(Members({"n1": "h:1"}, {"n0": "h:0"}, 1000))
+    assert fence.is_fenced
 
 
 @pytest.mark.parametrize(
@@ -112,15 +105,10 @@ def test_joining_node_is_fenced_only_if_all_members_report_generations(members_f
         (RECOVERED, FENCED, False),
         (RECOVERING, OLD, False),
         (OLD, RECOVERING, False),
-        (OLD, NO_STATUS, False),
     ],
 )
 def test_peer_at_an_address_hint_must_have_the_dialers_generation(own_status, peer_status, is_accepted):
     assert accepts_at_hint(own_status, peer_status) is is_accepted
-
-
-def test_recovered_cluster_accepts_older_versions_during_an_upgrade():
-    assert not build_fence(RECOVERED, members_format=5).find_rejection_reason("n1", NO_STATUS, is_dialed=False)
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,5 @@
 """Conditions and slow disks in the simulator: which of them move the leadership, and how soon."""
 
-import msgpack
 import pytest
 from sim.fault_free import build_fault_free_world, leader, wait_for_leader
 from sim.slow_disk import HUNG
@@ -62,7 +61,7 @@ def test_hung_leader_steps_down_if_the_transfer_fails():
 
 
 @pytest.mark.parametrize(("sync_seconds", "is_replaced"), [(HUNG, True), (3.0, False)])
-def test_only_a_hung_leader_hands_over_to_older_nodes_that_send_no_reports(sync_seconds, is_replaced):
+def test_only_a_hung_leader_hands_over_to_nodes_that_have_sent_no_report(sync_seconds, is_replaced):
     world, leader_node, followers = start_cluster()
     for node in followers:
         drop_messages(node, wire.DiskHealthReport)
@@ -101,7 +100,7 @@ def test_follower_whose_disk_hangs_neither_receives_a_transfer_nor_campaigns():
     world.run_for(7)
     with pytest.raises(ProposalRejected, match="a working disk"):
         leader_node.core.start_leadership_transfer(hung.name)
-    hung.core.receive(leader_node.name, wire.TimeoutNow(hung.core.raft.term))  # from an older leader
+    hung.core.receive(leader_node.name, wire.TimeoutNow(hung.core.raft.term))  # from a leader without its report
     assert not hung.core.raft.is_transfer_target
     leader_node.crash(is_power_cut=False)
     pre_votes = hung.core.stats.heartbeats_missed
@@ -205,13 +204,6 @@ def test_healthy_voter_is_preferred_in_an_election_and_a_transfer(position, is_t
         leader_node.crash(is_power_cut=False)
     assert world.run_for(1, lambda: followers[0].core.may_propose)
     assert followers[0].core.raft.term == term + 1
-
-
-@pytest.mark.parametrize(("is_hung", "conditions"), [(False, set()), (True, {Condition.DISK_HUNG})])
-def test_report_of_the_previous_release_is_understood(is_hung, conditions):
-    _, leader_node, (follower, _) = start_cluster(has_load=False)
-    leader_node.core.receive(follower.name, wire.decode(msgpack.packb([15, 0, is_hung])))
-    assert leader_node.core.configuration.progress[follower.name].conditions == conditions
 
 
 @pytest.mark.parametrize("nodes", [3, 5])

@@ -15,7 +15,7 @@ from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 from support.servers.server import free_port
 
-from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, WireMessage
+from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
 from strongroom_cluster.network import listener
 from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.raft import messages as wire
@@ -259,13 +259,11 @@ async def test_greeting_with_another_message_than_a_status_is_rejected(server) -
     )
 
 
-@pytest.mark.parametrize("peer_format", [1, 5, 6])
-async def test_greeting_has_the_generation_only_for_a_peer_that_reads_it(server, peer_format) -> None:
+async def test_greeting_has_the_generation(server) -> None:
     status = wire.GenerationStatus(1000, 1000)
     server[0].announce_generation(status)
-    context = create_client_context("n7", protocols=(f"strongroom-raft/{peer_format}",))
-    greeting = GREETING + wire.encode(status) if peer_format == 6 else GREETING
-    assert (await send_raw(server[0], context, b"")).startswith(build_frame(greeting))
+    received = await send_raw(server[0], create_client_context("n7"), b"")
+    assert received.startswith(build_frame(GREETING + wire.encode(status)))
 
 
 async def test_generation_is_not_sent_to_another_node_at_the_dialed_address(server) -> None:
@@ -345,11 +343,45 @@ async def test_handshake_with_another_protocol_version_is_rejected(server) -> No
     await assert_rejected(server, create_client_context(), build_frame(b"strongroom-raft/2"), "unsupported protocol")
 
 
-@pytest.mark.parametrize("protocols", [(), ("http/1.1",), ("strongroom-raft/0",)])
-async def test_unsupported_alpn_protocol_is_rejected(server, protocols) -> None:
-    await assert_rejected(
-        server, create_client_context(protocols=protocols), build_frame(GREETING) + VOTE, "unsupported protocol"
-    )
+OLDER_PROTOCOL = f"strongroom-raft/{PREVIOUS_FORMAT - 1}"
+
+
+@pytest.mark.parametrize("protocols", [(), ("http/1.1",), (OLDER_PROTOCOL,)])
+async def test_peer_without_a_common_protocol_is_rejected_and_logged_once(server, protocols) -> None:
+    server_transport, recorder = server
+    with capture_logs() as logs:
+        for _ in range(3):
+            assert not await send_raw(
+                server_transport, create_client_context(protocols=protocols), build_frame(GREETING)
+            )
+        await wait_until(lambda: server_transport.rejection_log.count == 3)
+    assert not recorder.events
+    assert [(entry["peer"], "stop all nodes" in entry["advice"]) for entry in logs] == [("n2", True)]
+
+
+async def test_older_member_is_logged_once_in_both_directions_until_it_is_upgraded(server) -> None:
+    node, recorder = server
+    older = create_transport("n2", n1=f"127.0.0.1:{node.port}")
+    older.listener.protocols = {OLDER_PROTOCOL: older.create_link}
+    older.listener.apply_credentials(older.credentials)
+    older.listener.start()
+    try:
+        with capture_logs() as logs:
+            node.set_peers({"n2": f"127.0.0.1:{older.port}"})
+            await wait_until(lambda: node.rejection_log.count >= 3)
+            await older.listener.close()
+            logs[:] = [entry for entry in logs if entry["log_level"] == "error" or entry["peer"] == "n2"]
+            _, writer = await asyncio.open_connection("127.0.0.1", node.port)
+            writer.write_eof()  # an older dialer hangs up during the handshake
+            await send_raw(node, create_client_context(protocols=(OLDER_PROTOCOL,)), b"")
+            writer.close()
+        assert [entry["event"] for entry in logs] == ["peer runs an unsupported release"]
+        assert node.rejection_log.unsupported_peers == {"n2"}
+        older.start(EventRecorder(), older.credentials)  # it dials with this version's protocols
+        await until(recorder, lambda: "+n2" in recorder.events)
+        assert not node.rejection_log.unsupported_peers
+    finally:
+        await older.shut_down()
 
 
 async def test_oversized_frame_is_rejected(server) -> None:
@@ -594,7 +626,10 @@ def test_both_cas_are_trusted_during_rotation() -> None:
 
 async def test_wire_format_version_is_negotiated_by_alpn(server: tuple[ListeningTransport, EventRecorder]) -> None:
     server_transport, recorder = server
-    for protocols, peer_format in ((tuple(PROTOCOLS), LATEST_FORMAT), (("strongroom-raft/1",), OLDEST_FORMAT)):
+    for protocols, peer_format in (
+        (tuple(PROTOCOLS), LATEST_FORMAT),
+        ((f"strongroom-raft/{PREVIOUS_FORMAT}",), PREVIOUS_FORMAT),
+    ):
         context = create_client_context(protocols=protocols)
         _, writer = await asyncio.open_connection("127.0.0.1", server_transport.port, ssl=context, server_hostname="x")
         writer.write(build_frame(GREETING) + build_frame(msgpack.packb([77, "later"])) + VOTE)
@@ -604,29 +639,6 @@ async def test_wire_format_version_is_negotiated_by_alpn(server: tuple[Listening
         assert recorder.messages.pop() == ("n2", wire.Vote(1 << 40))
         writer.close()
         await until(recorder, lambda: recorder.events[-1:] == ["-n2"])
-
-
-async def test_node_of_the_first_release_is_sent_only_messages_that_it_supports(
-    server: tuple[ListeningTransport, EventRecorder],
-) -> None:
-    server_transport, recorder = server
-    context = create_client_context(protocols=("strongroom-raft/1",))
-    reader, writer = await asyncio.open_connection("127.0.0.1", server_transport.port, ssl=context, server_hostname="x")
-    writer.write(build_frame(GREETING))
-    await until(recorder, lambda: recorder.events)
-    server_transport.send("n2", LaterVote(5))
-    server_transport.send("n2", wire.Vote(5))
-    writer.write(VOTE)
-    sent = build_frame(GREETING) + build_frame(msgpack.packb([3, 5]))
-    async with asyncio.timeout(60):
-        assert await reader.readexactly(len(sent)) == sent
-    writer.close()
-
-
-class LaterVote(WireMessage, frozen=True, tag=77):
-    """A message that would make the first release close the connection."""
-
-    term: int
 
 
 @pytest.mark.parametrize("state", ["open", "isolated", "closed", "before greeting"])
@@ -683,3 +695,11 @@ async def test_peer_is_dialed_again_after_an_unexpected_error(server, monkeypatc
     await until(recorder, lambda: "+n1" in recorder.events)
     assert errors
     await node.shut_down()
+
+
+def test_generation_is_not_sent_to_a_peer_at_an_address_hint_before_its_greeting() -> None:
+    node = create_transport("n0", n1="127.0.0.1:1")
+    link = transport._Link(node, dialed_member=("n1", "127.0.0.1:1"), is_hinted=True)
+    node._open_links.add(link)
+    node.announce_generation(wire.GenerationStatus(0, 1000))
+    assert link.is_closed

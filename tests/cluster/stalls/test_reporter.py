@@ -14,17 +14,14 @@ from structlog.testing import capture_logs
 from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 
-from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
 from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_cluster.network.identity_guard import IdentityGuard
-from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.stalls import supervisor
 from strongroom_cluster.stalls.notices import NOTICE_STRUCT, PROTOCOL
 from strongroom_cluster.stalls.reporter import StallReporter, is_paused
 from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_cluster.tls.credentials import create_tls_context
-from strongroom_cluster.tls.rejections import RejectionLog
 
 pytestmark = pytest.mark.integration
 
@@ -148,22 +145,6 @@ async def test_stall_notice_split_across_two_reads_is_reassembled(pair):
     writer.write(data[11:])
     await wait_until(lambda: receiver.notices == [("c", 1), ("c", 2)])
     writer.transport.abort()
-
-
-async def test_older_node_does_not_log_a_stall_reporter_connection_as_rejected(pair):
-    sender, _ = pair
-    links = []
-
-    def create_link():
-        links.append(asyncio.Protocol())
-        return links[-1]
-
-    older = ClusterListener("127.0.0.1", 0, dict.fromkeys(FORWARDING, create_link), issue("old"), RejectionLog())
-    older.start()
-    sender.peer_addresses = [f"127.0.0.1:{older.port}"]
-    await wait_until(lambda: links and not older._open_connections)
-    await older.close()
-    assert older.rejection_log.count == 0
 
 
 async def test_no_stall_notice_is_sent_while_the_process_is_stopped_by_sigstop(pair):

@@ -13,7 +13,6 @@ from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_cluster.tls.credentials import create_tls_context
 from strongroom_node.ha.cluster_ca import (
     ROTATION_INTERVAL_SECONDS,
-    TRUST_DELAY_SECONDS,
     ClusterCAStore,
     StoredCA,
     advance_rotation,
@@ -112,49 +111,41 @@ def test_records_of_the_first_release_are_read() -> None:
     assert msgpack.decode(stored, type=tuple[StoredCA, ...])[0].is_signing is False
 
 
-def test_ca_rotation_waits_a_day_for_members_that_do_not_report_their_trusted_cas() -> None:
-    """Members of the first release trust a new CA soon, but never report it."""
-    old, new = StoredCA(b"a", b"", 0.0, is_signing=True), StoredCA(b"b", b"", 0.0)
-    assert advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS - 1) == (old, new)
-    signing = advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS)
-    assert find_signing_ca(signing).fingerprint == new.fingerprint
-    # the CA of their own certificates is unknown
-    assert advance_rotation(signing, [NODE], 10 * ROTATION_INTERVAL_SECONDS) == signing
+def test_ca_rotation_waits_for_a_member_that_has_not_reported_its_trusted_cas() -> None:
+    cas = (StoredCA(b"a", b"", 0.0, is_signing=True), StoredCA(b"b", b"", 0.0))
+    assert advance_rotation(cas, [NODE]) == cas
 
 
-STEPS = st.lists(st.sampled_from(["rekey", "review", "down", "up", "look", "day"]), max_size=30)
+STEPS = st.lists(st.sampled_from(["rekey", "review", "down", "up", "look"]), max_size=30)
 
 
 @pytest.mark.integration
 @given(STEPS)
-@example(["down", "rekey", "day", "rekey", "day", "rekey"])
+@example(["down", "rekey", "rekey", "rekey"])
 def test_ca_rotation_never_disconnects_a_member(steps: list[str]) -> None:
     """Every member presents a certificate that the others trust, even one that was down and has stale CAs."""
-    now = 0.0
-    cas = append_ca((), StoredCA(b"0", b"", now), now)
+    cas = append_ca((), StoredCA(b"0", b"", 0.0))
     cas_by_member = {"a": cas, "b": cas}
     is_down = False
     for number, step in enumerate([*steps, "up", *["look", "review"] * 3], 1):
         match step:
             case "rekey":
-                cas = append_ca(cas, StoredCA(str(number).encode(), b"", now), now)
+                cas = append_ca(cas, StoredCA(str(number).encode(), b"", 0.0))
             case "review":
                 records = [
                     NodeRecord(trusted_ca=item[-1].fingerprint, issuing_ca=find_signing_ca(item).fingerprint)
                     for item in cas_by_member.values()
                 ]
-                cas = advance_rotation(cas, records, now)
+                cas = advance_rotation(cas, records)
             case "down" | "up":
                 is_down = step == "down"
-            case "day":
-                now += DAY
             case "look":
                 cas_by_member = {"a": cas, "b": cas_by_member["b"] if is_down else cas}
         for one, other in (("a", "b"), ("b", "a")):
             assert find_signing_ca(cas_by_member[one]) in [
                 replace(item, is_signing=True) for item in cas_by_member[other]
             ]
-        assert len(cas) <= 4
+        assert len(cas) <= 3
     assert len(cas) == 1
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from strongroom_cluster.health.conditions import HEALTHY, Condition, NodeConditions
 from strongroom_node.ha.failure_tolerance import ClusterHealth, compute_failure_tolerance
 from strongroom_node.ha.node_records import NodeRecord
-from strongroom_node.ha.node_status import NodeStatus, StatusTracker, build_status, encode_echo
+from strongroom_node.ha.node_status import StatusTracker, build_status, encode_echo
 
 
 def connect(names, gaps=()):
@@ -51,13 +51,6 @@ def report(*conditions):
         *((report(), report(condition), None, False) for condition in (*Condition, "of_a_later_version")),
         (report(Condition.CERTIFICATE_INVALID), report(Condition.CERTIFICATE_INVALID), None, True),
         (report(Condition.AUDIT_FAILING), report(Condition.AUDIT_FAILING), None, False),
-        # earlier releases
-        (report(), NodeStatus(), None, True),
-        (report(), NodeStatus(disk_status="ok", are_reads_failing=False), None, True),
-        (report(), NodeStatus(disk_status="low"), None, False),
-        (report(), NodeStatus(disk_status="full"), None, False),
-        (report(), NodeStatus(is_disk_hung=True), None, False),
-        (report(), NodeStatus(are_reads_failing=True), None, False),
     ],
 )
 def test_standby_counts_only_without_faults(own, status, replica_state, is_healthy):
@@ -73,10 +66,6 @@ def test_slow_active_node_does_not_count():
     checks = SimpleNamespace(describe_node=lambda _node_id: {"replica_state": None})
     health = ClusterHealth(StatusTracker("a", lambda: own, lambda: 0), checks, own.get_conditions)
     assert not health.list_healthy_nodes("a")
-
-
-def test_previous_release_does_not_count_a_standby_whose_audit_fails():
-    assert report(Condition.AUDIT_FAILING).are_reads_failing
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,7 @@ def test_echo_heartbeat_with_a_status_still_decodes_as_a_node_record():
 @pytest.mark.parametrize(
     "payload", [msgspec.msgpack.encode(RECORD), b"\xc1", msgspec.msgpack.encode({"disk_status": "?"})]
 )
-def test_status_is_unknown_for_a_node_on_an_older_version_or_with_an_invalid_echo(payload):
+def test_status_is_unknown_if_the_echo_has_none_or_is_invalid(payload):
     node = ActiveNode()
     node.tracker.record_echo("b", payload)
     assert set(node.tracker.describe("b").values()) == {None}
@@ -41,7 +41,10 @@ def test_status_is_unknown_for_a_node_on_an_older_version_or_with_an_invalid_ech
 def test_writes_since_the_last_standby_report_count_as_lag_only_once_that_report_is_stale():
     node = ActiveNode()
     node.tracker.record_echo(
-        "b", encode_echo(RECORD, NodeStatus(applied_index=10, disk_status="low", disk_free_bytes=5))
+        "b",
+        encode_echo(
+            RECORD, NodeStatus(applied_index=10, conditions=("disk_low",), disk_status="low", disk_free_bytes=5)
+        ),
     )
     node.advance(1, 7)
     assert node.tracker.describe("b") == {

@@ -40,9 +40,7 @@ def build_store(voters, replies):
 
     members = SimpleNamespace(voters=set(voters), addresses={name: f"{name}:8201" for name in voters + "xy"})
     return SimpleNamespace(
-        barrier=SimpleNamespace(
-            keys=SimpleNamespace(export_root_key=lambda *_: b"key"), is_format_readable=lambda _: True
-        ),
+        barrier=SimpleNamespace(keys=SimpleNamespace(export_root_key=lambda *_: b"key")),
         log=SimpleNamespace(members=members),
         settings=SimpleNamespace(node_id="a"),
         peer_connections=SimpleNamespace(forward=forward),
@@ -57,7 +55,6 @@ def build_store(voters, replies):
         ("ab", {}, False),
         ("abc", {"b": {}}, True),
         ("abc", {"x": {}, "y": {}}, False),
-        ("abc", {"b": {"status": "400"}}, False),
         ("abc", {"b": ForwardOutcomeUnknown("lost")}, False),
         ("abcd", {"b": {}}, False),
         ("abcd", {"b": {}, "c": {}}, True),

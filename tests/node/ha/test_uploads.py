@@ -1,7 +1,6 @@
 """Both ends of a forwarded upload. `faults/test_snapshots.py` has real nodes."""
 
 import asyncio
-from types import SimpleNamespace
 
 import pytest
 from support.harness.polling import wait_until
@@ -13,9 +12,7 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardRejected,
 )
 from strongroom_node.ha import uploads
-from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.paths import PATHS
 
 
@@ -121,17 +118,6 @@ async def test_uploads_are_limited_and_belong_to_their_standby(link, monkeypatch
 )
 def test_only_a_direct_client_is_redirected(headers, active_address, expected):
     assert uploads.can_follow_redirect({"Host": "n1:8200"} | headers, "https://n1:8200", active_address) == expected
-
-
-@pytest.mark.parametrize(("number", "expected"), [(5, False), (6, True)])
-def test_upload_is_forwarded_only_once_every_node_can_receive_it(number, expected):
-    standby = SimpleNamespace(
-        log=SimpleNamespace(members=SimpleNamespace(format=number)),
-        own_record=SimpleNamespace(api_address="https://n1"),
-        get_active_address=lambda: "https://n0",
-    )
-    request = Request(Operation.UPDATE, "sys/storage/raft/snapshot", headers={"Host": "balancer"})
-    assert ClusterMember._should_forward_upload(standby, request) == expected
 
 
 def test_every_upload_is_forwarded_except_the_one_that_any_node_serves():

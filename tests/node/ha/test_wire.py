@@ -13,7 +13,6 @@ from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.ha import wire
 from strongroom_node.ha.wire import (
     ForwardedMessageInvalid,
-    convert_to_legacy_ceremony,
     decode_request,
     encode_request,
     pack_response,
@@ -183,21 +182,6 @@ def test_unencodable_or_oversized_request_is_rejected(monkeypatch) -> None:
         encode_request(Request(Operation.UPDATE, "p", {"a": "x" * 200}))
     with pytest.raises(ForwardedMessageInvalid):
         decode_request(bytes(201))
-
-
-def test_key_ceremony_requests_are_converted_to_the_wire_format_of_the_first_release():
-    rekey_request = Request(Operation.UPDATE, "sys/rekey/init", {"secret_shares": 1}, token="t")
-    assert msgspec.msgpack.decode(convert_to_legacy_ceremony(encode_request(rekey_request))) == [
-        "POST",
-        "sys/rekey/init",
-        {"secret_shares": 1},
-    ]
-    for operation, method in ((Operation.READ, "GET"), (Operation.DELETE, "DELETE"), (Operation.LIST, "LIST")):
-        converted = convert_to_legacy_ceremony(encode_request(Request(operation, "sys/generate-root/attempt")))
-        assert msgspec.msgpack.decode(converted) == [method, "sys/generate-root/attempt", {}]
-    assert convert_to_legacy_ceremony(encode_request(Request(Operation.READ, "sys/rekey/backup"))) is None
-    unread = Request(Operation.UPDATE, "secret/data/x", body=b'{"no": json}')
-    assert convert_to_legacy_ceremony(encode_request(unread)) is None  # the handling node reports the invalid JSON
 
 
 @pytest.mark.integration

@@ -2,7 +2,6 @@
 
 from types import SimpleNamespace
 
-import msgspec
 import pytest
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
@@ -37,17 +36,10 @@ class FakeCore:
         return (await PeerRequestHandler(self)(message)).header["status"]
 
 
-@pytest.mark.parametrize("kind", ["request", "ceremony", "echo", "audit", "drill"])
+@pytest.mark.parametrize("kind", ["request", "echo", "audit", "drill"])
 async def test_standby_rejects_a_message_for_the_active_node(kind):
     with pytest.raises(ForwardRejected):
         await FakeCore(is_active=False).receive(kind)
-
-
-@pytest.mark.parametrize(
-    ("path", "status"), [("sys/rekey/init", "204"), ("sys/unseal", "400"), ("sys/init", "400"), ("secret/x", "400")]
-)
-async def test_legacy_ceremony_message_is_accepted_only_for_forwardable_ceremony_paths(path, status):
-    assert await FakeCore().receive("ceremony", msgspec.msgpack.encode(("PUT", path, {}))) == status
 
 
 @pytest.mark.parametrize(

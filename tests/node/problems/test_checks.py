@@ -533,6 +533,18 @@ async def test_audit_directory_that_became_read_only_under_systemd_advises_a_res
     assert "restart if the directory was recreated" in problem.summary
 
 
+@pytest.mark.parametrize(("peer", "is_cause"), [("b", True), ("removed", False)])
+async def test_lost_quorum_has_the_remedy_for_voters_of_an_older_release(tmp_path, monkeypatch, peer, is_cause):
+    async with running_raft_node(tmp_path) as node:
+        monkeypatch.setattr(node.core, "build_leader_status", lambda: {"raft_voters": 3, "raft_reachable_voters": 1})
+        monkeypatch.setattr(node.cluster.coordination, "list_voters", lambda: "abc")
+        node.store.peer_connections.rejection_log.unsupported_peers.add(peer)
+        (entry,) = describe_public_problems(node.core)["problems"]
+        monkeypatch.undo()
+    assert entry["code"] == "quorum_lost"
+    assert ("a release before" in entry["summary"], "stop all nodes" in entry["remedy"]) == (is_cause, is_cause)
+
+
 async def test_public_list_has_only_the_conditions_that_make_the_leader_fail_writes(tmp_path, monkeypatch):
     async with running_raft_node(tmp_path) as node:
         reported = {

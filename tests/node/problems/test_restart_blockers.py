@@ -76,15 +76,12 @@ async def test_status_shows_whether_the_others_can_serve_without_a_blocked_node(
         assert (entry["safe_to_stop"], entry["others_can_serve"]) == (False, tolerance == 0)
 
 
-async def test_standbys_of_earlier_and_later_versions_have_blockers(tmp_path, monkeypatch):
+async def test_standby_of_a_later_version_has_blockers(tmp_path, monkeypatch):
     problem = nodes.RELOAD_FAILED.report()
-    problems = [replace(problem, node="old", blocks_restart=False), replace(problem, node="new", code="later")]
+    problems = [replace(problem, node="new", code="later")]
     monkeypatch.setattr(report, "list_standby_problems", lambda *_: [*problems, nodes.LOG_BLOCKED.report(node="new")])
     async with running_raft_node(tmp_path) as node:
-        assert report.list_restart_blockers(node.core, node.core.cluster) == {
-            "old": {"reload_failed"},
-            "new": {"later"},
-        }
+        assert report.list_restart_blockers(node.core, node.core.cluster) == {"new": {"later"}}
 
 
 def write_configuration(directory, skip_test="false"):

@@ -52,12 +52,11 @@ def standby(vault: Any, standby_log: StandbyLog) -> Barrier:
     return barrier
 
 
-async def test_standby_of_the_first_release_follows_rotations_and_rekeys(vault: Any, standby: Barrier) -> None:
-    vault.has_older_nodes = True
+async def test_standby_follows_rotations_and_rekeys_in_a_log_of_format_1(vault: Any, standby: Barrier) -> None:
     await vault.barrier.keyring.rotate()
-    await vault.barrier.keyring.rekey(OTHER_ROOT)
+    await vault.rekey_in_format_1(OTHER_ROOT)
     await vault.barrier.keyring.rotate()
-    await vault.barrier.keyring.rekey(ROOT[::-1])
+    await vault.rekey_in_format_1(ROOT[::-1])
     await vault.put("k", b"v")
     with pytest.raises(KeyTermUnknown):
         standby.view("").get("k")
@@ -122,12 +121,11 @@ async def test_refresh_reloads_only_if_the_keyring_changed(vault: Any, standby: 
 
 
 async def test_refresh_raises_if_the_successor_root_key_is_missing_or_corrupt(vault: Any, standby: Barrier) -> None:
-    vault.has_older_nodes = True
-    await vault.barrier.keyring.rekey(OTHER_ROOT)
+    await vault.rekey_in_format_1(OTHER_ROOT)
     vault.backend.apply([(b"core/keyring/root-key", None)])
     with pytest.raises(RootKeyInvalid):
         standby.keys.refresh()
-    await vault.barrier.keyring.rekey(OTHER_ROOT)
+    await vault.rekey_in_format_1(OTHER_ROOT)
     changed = bytearray(vault.backend.get(b"core/keyring/root-key"))
     changed[20] ^= 1  # in the part encrypted under term 1, the only term that the standby has
     vault.backend.apply([(b"core/keyring/root-key", bytes(changed))])

@@ -157,11 +157,8 @@ async def test_stolen_keys_decrypt_nothing_written_after_a_rekey(vault: Any, ord
     )
 
 
-async def test_successor_root_key_record_is_inaccessible_and_is_deleted_by_a_rekey_once_no_older_node_remains(
-    vault: Any,
-) -> None:
-    vault.has_older_nodes = True
-    await vault.barrier.keyring.rekey(OTHER_ROOT)
+async def test_successor_root_key_record_is_inaccessible_and_is_deleted_by_a_rekey(vault: Any) -> None:
+    await vault.rekey_in_format_1(OTHER_ROOT)
     with pytest.raises(KeyInvalid):
         await vault.put("core/keyring/root-key", b"x")
     with pytest.raises(FrameInvalid):
@@ -169,7 +166,6 @@ async def test_successor_root_key_record_is_inaccessible_and_is_deleted_by_a_rek
     with pytest.raises(FrameInvalid):
         vault.barrier.get_plain("core/keyring/root-key")
     assert OTHER_ROOT not in vault.backend.get(b"core/keyring/root-key")
-    vault.has_older_nodes = False
     await vault.barrier.keyring.rekey(ROOT)
     assert vault.backend.get(b"core/keyring/root-key") is None
 

@@ -316,7 +316,7 @@ class RestoreCoordinator:
         progress = self._configuration.progress.get(peer)
         if not self._raft.is_leader or message.term != self._raft.term or progress is None:
             return
-        self._raft.record_response(peer)  # heartbeats queue behind the chunks, and an older node sends no receipts
+        self._raft.record_response(peer)  # heartbeats queue behind the chunks
         if message.is_rejected:
             self._rejected_at[peer] = now()
             self._stop_sending(peer)

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from strongroom_cluster.membership import Members
@@ -39,27 +40,14 @@ async def search_for_leader(
         report = await connections.identity_guard.query(node_id, addresses.pop(node_id))
         if report is not None and not report.is_own_query:
             return ""  # a rehearsal on a copy: the cluster keeps its member, and never dials this node
+    query = partial(connections.identity_guard.query, timeout_seconds=RESPONSE_TIMEOUT_SECONDS)
     loop = asyncio.get_running_loop()
     deadline = loop.time() + ELECTION_TIMEOUTS * timings.election_timeout_seconds_max
     while True:
         is_last_round = loop.time() >= deadline  # a silent member delays the views of the others
-        results = await asyncio.gather(*(_query_view(connections, recovery, *member) for member in addresses.items()))
-        views = {peer: view for peer, view in zip(addresses, results, strict=True) if view is not None}
+        reports = await asyncio.gather(*(query(*member) for member in addresses.items()))
+        views = {peer: report.view for peer, report in zip(addresses, reports, strict=True) if report is not None}
         leader = find_serving_leader(views, recovery.members, recovery.current_members.generation)
         if leader or all(peer in recovery.members for peer in views) or is_last_round:
             return leader
         await asyncio.sleep(timings.election_timeout_seconds_min)
-
-
-async def _query_view(
-    connections: PeerConnections, recovery: PendingRecovery, peer: str, address: str
-) -> ClusterView | None:
-    report = await connections.identity_guard.query(peer, address, timeout_seconds=RESPONSE_TIMEOUT_SECONDS)
-    if report is None:
-        return None
-    if report.view is not None:
-        return report.view
-    # In an older release, only the active node responds to a forwarded message of an unknown kind.
-    is_omitted = peer not in recovery.members.voters
-    is_leader = is_omitted and await connections.probe(peer, address, {}, RESPONSE_TIMEOUT_SECONDS)
-    return ClusterView(peer if is_leader else "", generation=recovery.current_members.generation)

@@ -7,6 +7,7 @@ needs.
 import base64
 import binascii
 import os
+import re
 import ssl
 import time
 from collections.abc import Sequence
@@ -18,6 +19,7 @@ import msgspec
 import structlog
 
 from strongroom_client.common.urls import is_https
+from strongroom_cluster.formats import PREVIOUS_RELEASE
 from strongroom_cluster.network.join import (
     NEW_CHALLENGE_ADVICE,
     JoinCandidate,
@@ -45,6 +47,12 @@ _SHARES_MAX: Final = 255
 _CHALLENGE_PATH: Final = "sys/storage/raft/bootstrap/challenge"
 _ANSWER_PATH: Final = "sys/storage/raft/bootstrap/answer"
 ADDRESS_PATH: Final = "sys/storage/raft/bootstrap/address"
+_RELEASE: Final = re.compile(rb"\+strongroom\.(\d{1,4}\.\d{1,4}\.\d{1,4})")  # in the `version` of a seal status
+
+OLDER_CLUSTER_REMEDY: Final = (
+    f"This version joins only members of {PREVIOUS_RELEASE} or later: run {PREVIOUS_RELEASE} on all nodes first,"
+    " or stop all nodes and start them with this version"
+)
 
 
 class JoinUnavailable(Exception):
@@ -81,9 +89,12 @@ class JoinClient:
                 continue
             for address in addresses:
                 try:
-                    return _parse_invitation(target, address, await self._request_challenge(target, address))
+                    invitation = _parse_invitation(target, address, await self._request_challenge(target, address))
+                    await _require_supported_release(target, address)
                 except (JoinUnavailable, RequestError) as error:
                     reasons.append(f"{address}: {_format_error(error)}")
+                else:
+                    return invitation
         raise JoinUnavailable("; ".join(reasons) or "there is no node to contact")
 
     async def request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
@@ -128,6 +139,17 @@ class JoinClient:
     async def _post(self, target: JoinTarget, address: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """Send a POST request and return the response's `data`. Raises JoinUnavailable."""
         return _parse_response(*await _send_request(target, address, path, body))
+
+
+async def _require_supported_release(target: JoinTarget, address: str) -> None:
+    """Raise JoinUnavailable if a member reports an older release, which would add this node and never connect to it."""
+    try:
+        _, content = await _send_request(target, address, "sys/seal-status", None)
+    except JoinUnavailable:
+        return  # a proxy may pass only the paths of a join
+    match = _RELEASE.search(content)
+    if match and tuple(map(int, match[1].split(b"."))) < tuple(map(int, PREVIOUS_RELEASE.split("."))):
+        raise JoinUnavailable(f"the member runs {match[1].decode()}. {OLDER_CLUSTER_REMEDY}")
 
 
 async def request_seal_status(target: JoinTarget) -> dict[str, Any]:

@@ -5,13 +5,18 @@ unwrapped key, the node requests a grant: its credentials and the member list.
 """
 
 import asyncio
+from itertools import starmap
 from typing import Final
 
 import structlog
 
 from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
+from strongroom_cluster.membership import Members
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_node.ha.join.client import JoinClient, JoinInvitation, JoinUnavailable
+from strongroom_cluster.tls.certificates import ReleaseUnsupported
+from strongroom_node.ha.address_change import ADDRESS_QUERY
+from strongroom_node.ha.join.client import OLDER_CLUSTER_REMEDY, JoinClient, JoinInvitation, JoinUnavailable
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.shares import ShareConfig
@@ -62,6 +67,9 @@ class PendingMember:
             async with asyncio.timeout(DATA_TIMEOUT_SECONDS) as self._data_timeout:
                 while not await self._is_up_to_date():
                     await store.log.wait_until_applied(store.log.applied_index + 1, _RETRY_SECONDS)
+                    if store.log.leader is None and await self._has_unsupported_quorum(grant.members):
+                        await store.leave()
+                        raise BadRequest(f"failed to join raft cluster: it is too old. {OLDER_CLUSTER_REMEDY}")
         except TimeoutError as error:
             await store.leave()
             raise Unavailable("the node was admitted, but the cluster's data did not arrive in time") from error
@@ -72,6 +80,18 @@ class PendingMember:
         """Stop waiting for the data, because the node is shutting down."""
         if self._data_timeout is not None:
             self._data_timeout.reschedule(0)
+
+    async def _has_unsupported_quorum(self, members: Members) -> bool:
+        """Return whether most voters run an older release, which an invitation with a redacted version hides."""
+
+        async def is_unsupported(node_id: str, address: str) -> bool:
+            try:
+                await self._store.peer_connections.forward(node_id, address, ADDRESS_QUERY, b"", _RETRY_SECONDS)
+            except (ForwardRejected, ForwardOutcomeUnknown) as error:
+                return isinstance(error.__cause__, ReleaseUnsupported)
+            return False
+
+        return sum(await asyncio.gather(*starmap(is_unsupported, members.voters.items()))) >= members.quorum
 
     async def _is_up_to_date(self) -> bool:
         """Return whether this node has applied every write that was acknowledged when it was admitted.

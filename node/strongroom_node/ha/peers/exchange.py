@@ -51,7 +51,7 @@ class Participant:
         """Return the report for a query to a peer, with this node's system time and confirmed time."""
         return PeerReport(*times, is_healthy=True)
 
-    def handle_query(self, _node_id: str, _query: PeerReport | None, times: tuple[float, float | None]) -> PeerReport:
+    def handle_query(self, _node_id: str, _query: PeerReport, times: tuple[float, float | None]) -> PeerReport:
         """Record a peer's query, and return the response."""
         return PeerReport(*times, is_healthy=True)
 
@@ -117,8 +117,9 @@ class PeerExchange:
                 await asyncio.gather(*queries, return_exceptions=True)  # no error may prevent the shutdown
 
     def handle_query(self, node_id: str, payload: bytes) -> bytes:
-        """Return the response to a peer's query."""
-        query = decode_report(payload)
+        """Return the response to a peer's query. Raises ForwardRejected if it is malformed."""
+        if (query := decode_report(payload)) is None:
+            raise ForwardRejected("the peer report is malformed")
         return msgpack.encode(self.participant.handle_query(node_id, query, self._clocks.read_times()))
 
     async def _sample_peer(self, node_id: str, send: ForwardFunction) -> None:

@@ -8,7 +8,6 @@ from strongroom_cluster.health.conditions import ConditionNames
 from strongroom_cluster.health.slowness import Pace
 
 EXCHANGE_KIND: Final = "clock"
-"""The name under which 0.7.0 responds. It sends empty queries, and ignores the content of ours."""
 
 
 class Quote(Struct, frozen=True):
@@ -26,7 +25,7 @@ class Restarts(Struct, frozen=True):
 
 
 class PeerReport(Struct, frozen=True, omit_defaults=True):
-    """A node's state, in a query and in its response. Times are Unix seconds. 0.7.0 has the first four fields."""
+    """A node's state, in a query and in its response. Times are Unix seconds."""
 
     system_time: float
     confirmed_time: float | None
@@ -55,7 +54,7 @@ _decode = msgpack.Decoder(PeerReport).decode
 
 
 def decode_report(payload: bytes) -> PeerReport | None:
-    """Decode a report. Return None for a query of 0.7.0, or for the error with which 0.6.0 responds."""
+    """Decode a report. Return None if it is malformed."""
     try:
         return _decode(payload)
     except DecodeError:

@@ -101,10 +101,8 @@ class MemberParticipant(Participant):
         self._echo_sent_at = now
         return replace(report, echo=self._member.build_echo())
 
-    def handle_query(self, node_id: str, query: PeerReport | None, times: tuple[float, float | None]) -> PeerReport:
+    def handle_query(self, node_id: str, query: PeerReport, times: tuple[float, float | None]) -> PeerReport:
         """Record a peer's report and echo, and return this node's report."""
-        if query is None:
-            return self._build_report(node_id, times)
         self._record_report(node_id, query)
         is_echo_accepted = bool(query.echo) and self._member.accept_echo(node_id, query.echo)
         return replace(self._build_report(node_id, times), is_echo_accepted=is_echo_accepted)
@@ -194,9 +192,8 @@ class MemberParticipant(Participant):
 
     def record_round_trips(self, node_id: str, round_trips: Sequence[float]) -> None:
         """Record a sample of a peer."""
-        if report := self._list_judged_peers().get(node_id):
-            # 0.7.0 cannot act on a verdict, so it is only compared with the others.
-            self._judge.record_sample(node_id, round_trips, report.pace or Pace(is_busy=True))
+        if (report := self._list_judged_peers().get(node_id)) and report.pace:
+            self._judge.record_sample(node_id, round_trips, report.pace)
 
     def start_round(self, timer_delay_seconds: float) -> None:
         """Measure this node's pace, vote, and count all votes."""

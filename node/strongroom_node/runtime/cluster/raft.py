@@ -8,7 +8,6 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.raft.store import RaftStore
@@ -17,12 +16,10 @@ from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.address_change import find_member_at
 from strongroom_node.ha.autopilot import Autopilot
-from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD
 from strongroom_node.ha.join.admission import JoinAdmission
 from strongroom_node.ha.join.member_locator import MemberLocator
 from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecord
-from strongroom_node.ha.wire import ForwardedMessageInvalid, convert_to_legacy_ceremony
 from strongroom_node.runtime.cluster.leader_contact import watch_leader_contact
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.cluster_backend import Loop
@@ -38,9 +35,6 @@ REMOVAL_GRACE_SECONDS: Final = 0.5
 
 SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-voter node to apply its journal and become active."""
-
-LEGACY_CEREMONY_HEADER: Final = {KIND_FIELD: "ceremony"}
-"""The first release's message kind for rekey and generate-root steps. Later versions send ordinary requests."""
 
 
 class RaftCoordination:
@@ -151,14 +145,7 @@ class RaftCoordination:
         self._log.evict_old_entries()
 
     async def forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
-        """Forward a message to the active node, in a format that its version understands."""
-        if self._log.members.format == OLDEST_FORMAT and header == CLIENT_REQUEST_HEADER:
-            try:
-                legacy_payload = convert_to_legacy_ceremony(payload)
-            except ForwardedMessageInvalid as error:
-                raise BadRequest(str(error)) from error
-            if legacy_payload is not None:
-                header, payload = LEGACY_CEREMONY_HEADER, legacy_payload
+        """Forward a message to the active node."""
         return await self._store.forward(header, payload, timeout_seconds)
 
     async def raise_format(self) -> bool:

@@ -48,7 +48,7 @@ def _find_statuses(member: ClusterMember) -> dict[str, NodeStatus | None]:
 
 
 def list_standby_problems(member: ClusterMember, active_since: float) -> list[Problem]:
-    """Return the problems that the standbys have reported. An earlier version reports only its conditions."""
+    """Return the problems that the standbys have reported. The conditions stand in for an unreadable list."""
     problems = []
     for node_id, status in _find_statuses(member).items():
         if status is None:

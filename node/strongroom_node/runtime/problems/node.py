@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_cluster.formats import OLDER_RELEASE_REMEDY, PREVIOUS_RELEASE
 from strongroom_cluster.health.conditions import EFFECTS, Condition, Severity
 from strongroom_cluster.health.incidents import Incident
 from strongroom_node.audit.delivery import DeviceDelivery
@@ -193,6 +194,13 @@ def describe_public_problems(core: Core) -> dict[str, Any]:
     return {"problems": [problem.describe() for problem in _list_public_problems(core)]}
 
 
+def _report_lost_quorum(member: ClusterMember, voters: int, reachable: int) -> Problem:
+    report = partial(nodes.QUORUM_LOST.report, voters=voters, reachable=reachable, quorum=voters // 2 + 1)
+    if member.store.peer_connections.rejection_log.unsupported_peers.isdisjoint(member.coordination.list_voters()):
+        return report()
+    return replace(report(f"other voters run a release before {PREVIOUS_RELEASE}"), remedy=OLDER_RELEASE_REMEDY)
+
+
 def _list_public_problems(core: Core) -> list[Problem]:
     conditions = core.store.conditions.read()
     details = {Condition.DATABASE_DIVERGED.value: _locate_missing_writes(core)}
@@ -214,7 +222,7 @@ def _list_public_problems(core: Core) -> list[Problem]:
     reachable = status.get("raft_reachable_voters", 0)
     has_leader = conditions.can_read and core.cluster.log.leader is not None
     if voters and reachable <= voters // 2:
-        problems.append(nodes.QUORUM_LOST.report(voters=voters, reachable=reachable, quorum=voters // 2 + 1))
+        problems.append(_report_lost_quorum(core.cluster, voters, reachable))
     elif (voters or not has_leader) and Condition.QUARANTINED not in conditions:
         cause = f"{reachable} of {voters} voters reachable" if voters else core.cluster.coordination.outage_cause
         problems.append(nodes.NO_ACTIVE_NODE.report(cause))

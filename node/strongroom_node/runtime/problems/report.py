@@ -6,7 +6,6 @@ from functools import partial
 from itertools import islice
 
 from strongroom_cluster.health.conditions import Condition
-from strongroom_node.problems.declared import TYPES_BY_CODE
 from strongroom_node.problems.declared.load import CALLER_FLOOD
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem
@@ -76,8 +75,7 @@ def list_restart_blockers(core: Core, member: ClusterMember) -> dict[str, set[st
     """Return the codes of the problems that keep each node from returning. Call this on the active node."""
     blockers: dict[str, set[str]] = {}
     for problem in (*core.node_problems.evaluate(), *list_standby_problems(member, core.active_since)):
-        declared = TYPES_BY_CODE.get(problem.code)  # 0.7.0 sends the code without the flag
-        if problem.blocks_restart or (declared and declared.blocks_restart):
+        if problem.blocks_restart:
             blockers.setdefault(problem.node, set()).add(problem.code)
     return blockers
 

@@ -47,7 +47,7 @@ def explain_silence(
 
 
 def _list_quotes(report: PeerReport) -> list[str]:
-    """Fall back on the conditions, which are fresher than the list of problems, and which 0.8.0 reports too."""
+    """Fall back on the conditions, which are fresher than the list of problems."""
     details = {Condition.SLOW.value: report.pace.cause if report.pace else ""}
     conditions = order_problems(report_conditions(set(report.conditions) - _SYMPTOMS, details))
     is_condition_better = report.last_problem is None or Condition.SLOW in report.conditions

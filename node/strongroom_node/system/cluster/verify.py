@@ -2,7 +2,6 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_cluster.replicas.messages import FIRST_CHECK_FORMAT
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.runtime.cluster.file import FileBackend
 from strongroom_node.sdk.errors import BadRequest
@@ -35,8 +34,6 @@ async def start_check(engine: "SystemEngine", _request: Request) -> Response:
     checks = _require_checks(engine)
     if isinstance(checks, FileBackend):
         return Response(data={"after_index": checks.request_check()})
-    if not checks.is_supported:
-        raise BadRequest(checks.replica.barrier.explain_format_wait("comparing replicas", FIRST_CHECK_FORMAT))
     checks.request_check()
     return Response(data={"after_index": checks.replica.machine.applied_index})
 

@@ -23,8 +23,8 @@ from strongroom_storage.errors import StoreCorrupt
 SETTINGS = RaftSettings("a", "127.0.0.1", 0, "127.0.0.1:97")
 
 
-def build_members(voters: str = "abc", storage_format: int = 6) -> bytes:
-    return encode_members(Members({name: f"127.0.0.1:{ord(name)}" for name in voters}, format=storage_format))
+def build_members(voters: str = "abc") -> bytes:
+    return encode_members(Members({name: f"127.0.0.1:{ord(name)}" for name in voters}))
 
 
 def write_corrupt_directory(path, members: bytes) -> None:
@@ -56,7 +56,6 @@ async def test_voter_starts_in_quarantine_and_knows_that_it_lacks_entries(tmp_pa
     ("members", "edit"),
     [
         pytest.param(build_members("ab"), (b"other", b"x"), id="two voters"),
-        pytest.param(build_members(storage_format=5), (b"other", b"x"), id="earlier format"),
         pytest.param(build_members(), (MEMBERS_KEY, build_members("abe")), id="corrupt members"),
         pytest.param(build_members(), (APPLIED_KEY, bytes(16)), id="corrupt position"),
     ],

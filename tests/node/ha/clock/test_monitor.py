@@ -186,14 +186,14 @@ async def test_first_comparison_does_not_wait_for_a_silent_peer():
     poll.cancel()
 
 
-async def test_node_among_older_ones_serves_at_once_and_starts_scheduled_work_after_a_delay():
+async def test_node_without_a_valid_report_serves_at_once_and_starts_scheduled_work_after_a_delay():
     cluster, a, _, c = create_cluster("abc")
 
-    async def respond_as_older_active_node(*_arguments):
+    async def respond_with_an_error(*_arguments):
         return ForwardedResponse({"status": "400"}, b'{"errors":["the forwarded request has an unknown type"]}')
 
     c.is_reachable = False
-    a.list_peers = lambda: {"b": respond_as_older_active_node, "c": c.respond}
+    a.list_peers = lambda: {"b": respond_with_an_error, "c": c.respond}
     await a.exchange.poll()
     assert (a.monitor.is_checked, a.monitor.is_trusted) == (True, False)
     await poll_after(cluster, a, UNCONFIRMED_DELAY_SECONDS)

@@ -6,8 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 import trustme
+from aiohttp import web
+from aiohttp.test_utils import TestServer
 from support.servers.server import free_port
 
+from strongroom_cluster.formats import PREVIOUS_RELEASE
 from strongroom_cluster.network.join import (
     CHALLENGE_TTL_SECONDS,
     NEW_CHALLENGE_ADVICE,
@@ -106,3 +109,28 @@ async def test_certificate_host_name_mismatch_is_reported() -> None:
         message = await expect_join_error(server.sockets[0].getsockname()[1], ca)
     assert "Hostname mismatch, certificate is not valid for 'localhost'" in message
     assert "object" not in message
+
+
+async def request_invitation_from(version: str):
+    """Request an invitation from a member whose seal status has this version."""
+    data = {"join_key": "AA==", "seal_config": {"type": "shamir", "secret_shares": 1, "secret_threshold": 1}}
+
+    async def respond(request: web.Request) -> web.Response:
+        return web.json_response({"version": version} if request.path == "/v1/sys/seal-status" else {"data": data})
+
+    app = web.Application()
+    app.router.add_route("*", "/{path:.*}", respond)
+    async with TestServer(app) as server:
+        target = JoinTarget(api_address=f"http://127.0.0.1:{server.port}")
+        return await JoinClient(JoinCandidate("two", "127.0.0.1:8201"), [target]).request_invitation()
+
+
+@pytest.mark.parametrize("release", ["0.1.0", "0.8.0", "0.8.0.post1.gabcdef"])
+async def test_invitation_of_an_older_release_is_rejected_with_the_remedy(release):
+    with pytest.raises(JoinUnavailable, match=r"the member runs 0\..*stop all nodes"):
+        await request_invitation_from(f"1.21.0+strongroom.{release}.ent")
+
+
+@pytest.mark.parametrize("version", [f"1.21.0+strongroom.{PREVIOUS_RELEASE}.ent", "1.21.0+strongroom.0.100.0.ent", ""])
+async def test_invitation_of_a_supported_or_unknown_release_is_accepted(version):
+    assert (await request_invitation_from(version)).seal_kind == "shamir"

@@ -6,7 +6,6 @@ from itertools import count, pairwise
 from types import SimpleNamespace
 
 import pytest
-from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.disks.watch import DiskWatch
@@ -18,7 +17,6 @@ from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.peers.exchange import PeerExchange
 from strongroom_node.ha.peers.pace import PaceMeter
-from strongroom_node.ha.peers.report import decode_report
 from strongroom_node.runtime.cluster.participant import MemberParticipant
 
 FAULTS = {
@@ -30,8 +28,6 @@ NO_FAULT = {"delay": 0.0, "loss": 0.0, "pace": Pace(), "condition": "", "is_froz
 
 
 class Member:
-    is_older = False
-
     def __init__(self, cluster, name):
         self.set()
         self.name = name
@@ -93,8 +89,6 @@ class Cluster:
             raise (ForwardRejected if target.is_closed else ForwardOutcomeUnknown)("timeout")
         losses = sum(self.random.random() < source.loss + target.loss for _ in range(2))
         source.waited += source.delay + target.delay + 0.2 * losses
-        if target.is_older:
-            return ForwardedResponse({}, msgpack.encode({"system_time": 1, "confirmed_time": None, "is_healthy": True}))
         return ForwardedResponse({}, target.exchange.handle_query(source.name, payload))
 
     async def run(self, seconds):
@@ -103,7 +97,7 @@ class Cluster:
         for _ in range(seconds):
             self.now += 1
             for node in self.nodes:
-                if not (node.is_frozen or node.is_older):
+                if not node.is_frozen:
                     node.participant.start_round(0.0)
                     await node.exchange.poll()
             history.append("".join(node.name for node in self.nodes if node.is_slow))
@@ -179,7 +173,7 @@ async def test_node_does_not_return_from_an_outage_as_slow(fault, seconds):
     assert set(await cluster.run(10)) == {""}
 
 
-@pytest.mark.parametrize("fault", [FAULTS["disk"], {"is_frozen": True}, {"condition": "disk_low"}, {"is_older": True}])
+@pytest.mark.parametrize("fault", [FAULTS["disk"], {"is_frozen": True}, {"condition": "disk_low"}])
 async def test_raft_node_is_not_slow_unless_the_faster_voters_form_a_quorum(fault):
     cluster, a, b, _ = await start_cluster()
     a.set(**FAULTS["disk"])
@@ -278,28 +272,26 @@ async def test_idle_cluster_sends_one_query_to_each_peer_and_an_echo_in_every_se
     await cluster.run(8)
     assert (cluster.query_count, a.echoes, b.echoes) == (60, ["b", "c"] * 5, [])
     assert b.participant.is_delivering_echoes
-    a.is_older = True
+    a.is_closed = True
     await cluster.run(2)
     assert not b.participant.is_delivering_echoes
 
 
-async def test_older_node_gets_its_fields_and_no_verdict():
-    cluster, a, b, _ = await start_cluster()
-    a.set(is_older=True, delay=1.0)
-    await cluster.run(20)
-    assert not b.statuses.find_peer_conditions("a")
-    assert msgpack.decode(b.exchange.handle_query("a", b"")).keys() >= {"system_time", "confirmed_time", "is_healthy"}
+async def test_malformed_query_is_rejected():
+    _, a, *_ = await start_cluster()
+    with pytest.raises(ForwardRejected, match="malformed"):
+        a.exchange.handle_query("b", b"")
 
 
 @pytest.mark.parametrize("is_voter", [True, False])
 async def test_only_a_voter_reports_that_it_can_replace_a_node_with_a_tolerable_condition(is_voter):
     cluster, a, *_ = await start_cluster()
     cluster.members.learners = set() if is_voter else {"a"}
-    report = decode_report(a.exchange.handle_query("b", b""))
+    report = a.participant.build_query("b", (0.0, None))
     assert (report.conditions, report.is_healthy) == ((), is_voter)
     a.store.conditions.add_detector("forwarding_failing", lambda: True)
     expected = replace(report, conditions=("forwarding_failing",), is_healthy=False)
-    assert decode_report(a.exchange.handle_query("b", b"")) == expected
+    assert a.participant.build_query("b", (0.0, None)) == expected
 
 
 @pytest.mark.parametrize(
