@@ -68,7 +68,7 @@ class Barrier:
         self.keys = BarrierKeys(backend, partial(self.generation, _KEYRING_GENERATION_NAME))
         self.fence = WriteFence()
         self.unreadable = UnreadableRecords(backend, self.open)
-        self.keyring = StoredKeyring(backend, log, self.keys, clock, is_format_readable, self.fence)
+        self.keyring = StoredKeyring(backend, log, self.keys, clock, self.fence)
         self._log = log
         self._generations: dict[str, tuple[int, int]] = {}
         self.transaction_count = 0
