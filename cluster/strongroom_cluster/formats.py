@@ -1,8 +1,8 @@
 """Format versions, which determine what nodes of different releases can exchange. This module does no I/O.
 
 During a rolling upgrade, a cluster has members of two versions. Each side lists its formats in the connection
-handshake, so that the other sends nothing newer. The log and the store use `Members.format`, the latest format that all
-members can read. docs/design/consensus.md#versions explains how to extend a format.
+handshake, so that the other sends nothing newer. The log and the store use `Members.format`, which an operator
+raises once all members can read a later one. docs/design/consensus.md#versions explains how to extend a format.
 """
 
 from collections.abc import Callable
@@ -24,10 +24,6 @@ OLDER_RELEASE_REMEDY: Final = (
     f"Run {PREVIOUS_RELEASE} on all nodes first, or stop all nodes and start them with this version."
     " This node can go back to its former release, unless a node of this version has been active."
 )
-# The lowest value of `max_storage_format`: the format of the last release without that setting.
-FORMAT_LIMIT_MIN: Final = 5
-# The first release that reads each format, unless that is this version. A cluster can roll back to it.
-RELEASES_BY_FORMAT: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0", 6: "0.6.0", 7: "0.7.0"}
 
 
 class WireMessage(msgspec.Struct, frozen=True, array_like=True):

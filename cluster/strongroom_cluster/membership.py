@@ -38,8 +38,7 @@ class Members:
     """Node IDs and their cluster addresses. Learners receive the log but do not vote.
 
     `generation` increases with each quorum recovery by an operator; ordinary changes preserve it. `format` is
-    the latest log and store format that all members can read. It never decreases, because data written in that format
-    remains.
+    the format of the log and the store, which all members can read. It never decreases, because written data remains.
     """
 
     voters: Mapping[str, str] = field(default_factory=dict)

@@ -50,7 +50,6 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     disk_status: str | None = None
     disk_free_bytes: int | None = None
     disk_latency_seconds: float | None = None  # for a database storage; Raft has its own message
-    format_limit: int | None = None  # `max_storage_format`, or else the latest format of the node's version
     conditions: ConditionNames | None = None
     connected_voters: tuple[str, ...] | None = None  # only with Raft
     problems: bytes | None = None  # decoded separately, so that an invalid list hides no condition

@@ -178,6 +178,9 @@ class SiteContext:
         return status.encryptions - reported_count if term == status.term else 0
 
     def _list_older_sites(self, number: int) -> list[str]:
+        """Name the sites only after this one is finalized, because a finalization does not wait for them."""
+        if not self.barrier.cluster_supports_format(number):
+            return []
         return [
             f'the linked site "{link.id}" (after its upgrade, run `strongroom operator finalize-upgrade` there)'
             for link in self.store.state.active_links

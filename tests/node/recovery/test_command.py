@@ -8,8 +8,8 @@ from functools import partial
 
 import pytest
 from support.harness.clusters.log_archive import use_object_store
+from support.harness.clusters.next_release import NEXT_FORMAT, simulate_next_format
 from support.samples.seal_sets import create_static_seals, format_static_seals
-from support.servers.next_release import NEXT_FORMAT, simulate_next_format
 from support.takeover.recovery import SECRET, format_seal, format_time, list_objects, open_shared_store
 
 from strongroom_node.backup.continuity import Consumer, Continuity

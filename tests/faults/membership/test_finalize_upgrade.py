@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import pytest
 from support.harness.clusters.cluster import PATIENT, running_cluster
 from support.harness.clusters.database_cluster import running_database, running_database_cluster
-from support.servers.next_release import NEW_ENGINE, NEXT_FORMAT, write_later_release
+from support.harness.clusters.next_release import NEW_ENGINE, NEXT_FORMAT, write_later_release
 from support.servers.server import BINARY, ServerDidNotStart, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT

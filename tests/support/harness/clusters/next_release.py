@@ -10,7 +10,7 @@ import pytest
 
 from strongroom_cluster.formats import LATEST_FORMAT
 
-PROJECT = Path(__file__).resolve().parents[3]
+PROJECT = Path(__file__).resolve().parents[4]
 NEW_ENGINE = "totp"
 NEXT_FORMAT = LATEST_FORMAT + 1
 _PROGRAM = """#!{python} -P
