@@ -20,7 +20,8 @@ import pytest
 from support.harness.node import running_node
 
 import build_version
-from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
+from strongroom_node.engines.registry import REQUIRED_FORMATS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 
@@ -48,14 +49,11 @@ RENAMED_TYPES: dict[str, str | None] = {
 }
 """The current name of each released type that has moved, or None if it was removed."""
 
-QUOTA = "sys/quotas/rate-limit/q"
-FIELD_WRITES = {
-    "strongroom_node.quotas.bucket.RateLimit.group_by": [(QUOTA, {"rate": 100, "group_by": "none"})],
-    "strongroom_node.quotas.bucket.RateLimit.secondary_rate": [
-        (QUOTA, {"rate": 100, "group_by": "entity_then_ip", "secondary_rate": 50})
-    ],
-}
-"""The requests for each field that declares a format. The last one stores the field, and the others prepare it."""
+FIELD_WRITES: dict[str, list[tuple[str, dict[str, object]]]] = {}
+"""The requests, as paths with their data, for each field that declares a format above `PREVIOUS_FORMAT`.
+
+The last one stores the field, and the others prepare it.
+"""
 
 
 def parse_rows(text):
@@ -68,7 +66,7 @@ FIELD_FORMATS = {
     f"{name}.{field}": int(declaration)
     for name, shape in ROWS.items()
     for field, _, declaration in (word.partition("@") for word in shape)
-    if declaration.isdigit()
+    if declaration.isdigit() and int(declaration) > PREVIOUS_FORMAT
 }
 
 
@@ -179,14 +177,21 @@ def test_declared_format_must_exist_and_be_later_than_that_of_the_release(field,
     assert list_undeclared_fields(rows, {"Role": 1}, LATEST_FORMAT - 1) == ([] if is_declared else [f"Role.{field}"])
 
 
-def test_every_field_with_a_format_has_a_write():
+def test_every_field_with_a_new_format_has_a_write():
     assert FIELD_WRITES.keys() == FIELD_FORMATS.keys(), "add the requests that store the field to FIELD_WRITES"
 
 
-@pytest.mark.parametrize("field", FIELD_WRITES)
-async def test_field_is_rejected_under_the_previous_format_and_stored_under_its_own(field, monkeypatch):
-    *preparations, (path, data) = FIELD_WRITES[field]
-    field_format = FIELD_FORMATS[field]
+@pytest.mark.parametrize(
+    ("writes", "field_format"),
+    [
+        pytest.param([("sys/mounts/totp", {"type": "totp"})], LATEST_FORMAT + 1, id="simulated"),
+        *(pytest.param(writes, FIELD_FORMATS.get(field), id=field) for field, writes in FIELD_WRITES.items()),
+    ],
+)
+async def test_field_is_rejected_under_the_previous_format_and_stored_under_its_own(writes, field_format, monkeypatch):
+    *preparations, (path, data) = writes
+    if field_format > LATEST_FORMAT:
+        monkeypatch.setitem(REQUIRED_FORMATS, data["type"], field_format)
     async with running_node() as node:
         barrier = node.core.store.barrier
         monkeypatch.setattr(barrier, "is_format_readable", lambda number: number < field_format)

@@ -1,27 +1,23 @@
 """Audit devices that `audit` stanzas declare.
 
 They are stored in the same table as the devices enabled through the API, so that every node audits with the same salt.
-That includes worker processes, nodes of an older version, and nodes whose configuration lacks the stanza. A declared
-device is removed only by an operator, never by a failover.
+That includes worker processes, and nodes whose configuration lacks the stanza. A declared device is removed only by an
+operator, never by a failover.
 """
 
 import asyncio
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Final
 
 import structlog
 from msgspec.structs import replace
 
 from strongroom_node.audit.devices.file import AllowedDirectories
-from strongroom_node.audit.options import parse_entry_format, parse_flag
+from strongroom_node.audit.options import parse_flag
 from strongroom_node.audit.table import AuditDevice, DeviceTable, create_device, require_device_can_be_added
 from strongroom_node.sdk.errors import BadRequest
 
 _log = structlog.get_logger("audit")
-
-_OPTION_CHANGE_FORMAT: Final = 4
-"""The storage format from which nodes detect a change to the options of an enabled device."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,12 +142,6 @@ class DeclaredDevices:
         if device is None:
             require_device_can_be_added(declaration.path, devices)
             device = create_device(declaration.path, declaration.type, "", options, local=False)
-        is_same_format = parse_entry_format(device.options) == parse_entry_format(options)
-        if not is_same_format and not self._table.barrier.is_format_readable(_OPTION_CHANGE_FORMAT):
-            raise BadRequest(
-                self._table.barrier.explain_format_wait("changing the format options", _OPTION_CHANGE_FORMAT)
-                + "; then reload"
-            )
         return replace(
             device,
             type=declaration.type,

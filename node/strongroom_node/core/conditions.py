@@ -30,7 +30,6 @@ class ConditionChecker:
             raise PolicyDenied
         approvals = self._components.approvals
         if decision.control_groups:
-            # Check this before forwarding, because an active node of an older version would not deny the request.
             approvals.mark_needs_approval(request, decision)
             await self._require_active()  # before the request is audited, or an MFA passcode is used up
         lacks_mfa = not set(decision.mfa_methods) <= set(validated_mfa)

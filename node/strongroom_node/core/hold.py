@@ -145,7 +145,7 @@ class TakeoverHold:
         return None if packed is None else _decode_restored_snapshot(packed)
 
     async def complete_restore(self) -> None:
-        """Store the hold of a restored snapshot like any other, so that older nodes and other sites see it."""
+        """Store the hold of a restored snapshot like any other, so that other sites see it."""
         if (snapshot := self.find_restored_snapshot()) is None:
             return
         with self._view.transaction() as tx:

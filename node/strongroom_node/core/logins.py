@@ -88,7 +88,6 @@ class LoginProcessor:
                 address=request.remote_address,
                 record_indexes=record_indexes,
                 entity_generation=generation,
-                enforcements=enforcements,
                 group_update=updates.groups,
                 metadata_update=updates.metadata,
             )

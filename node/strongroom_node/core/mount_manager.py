@@ -11,7 +11,6 @@ import structlog
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.trash import TrashedMount
-from strongroom_node.core.task_backup import back_up_tasks, delete_scheduled_task_backup, restore_scheduled_tasks
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, RequestError
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
@@ -97,7 +96,6 @@ class MountManager:
         if mount.is_auth:
             await components.identity.delete_mount_aliases(mount)
             components.lockout.delete_for_mount(mount.accessor)
-        await back_up_tasks(components, mount)
         now = components.now()
         entry = TrashedMount(
             mount=msgspec.structs.replace(mount, tainted=False),
@@ -112,9 +110,7 @@ class MountManager:
         components = self._components
         mount = msgspec.structs.replace(entry.mount, path=target, tainted=entry.mount.is_auth)
         async with self._locks.setdefault(mount.accessor, asyncio.Lock()):
-            await restore_scheduled_tasks(components, mount)
             await components.mounts.restore(entry, mount)
-            await delete_scheduled_task_backup(components, mount)
             if mount.tainted:
                 await self._untaint_mount(mount, target)
         await components.sync.enqueue_mount(mount.accessor)

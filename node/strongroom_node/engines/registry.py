@@ -25,8 +25,8 @@ BUILTIN: Final[dict[str, str]] = {
     "transit": "strongroom_node.engines.transit",
 }
 
-REQUIRED_FORMATS: Final = {"pki-external-ca": 8}
-"""The storage format that a type's mounts need. An older node could neither load such a mount nor run its tasks."""
+REQUIRED_FORMATS: Final[dict[str, int]] = {}
+"""The storage format of each type that the previous release lacks. Its nodes could not load such a mount."""
 
 ALIASES: Final[dict[str, tuple[str, dict[str, str]]]] = {
     "kv-v1": ("kv", {"version": "1"}),

@@ -29,8 +29,6 @@ PREFIX: Final = "events/"
 RING_SLOTS: Final = 1 << 16
 """The capacity of the ring buffer: two minutes of events at 500 writes per second, in about 25 MB."""
 
-_EVENTS_FORMAT: Final = 4
-"""The storage format version that events require, because an older active node would write without recording them."""
 
 _HEAD: Final = "head"
 _STOPPED: Final = "stopped"
@@ -78,12 +76,10 @@ class EventLog:
         self._run = generate_run()
 
     async def start_recording(self, *, is_for_subscriber: bool = False) -> None:
-        """Start recording events, unless already started. Raises BadRequest, or NotActive on a standby.
+        """Start recording events, unless already started. Raises NotActive on a standby.
 
         With `is_for_subscriber`, raises RecordingStopped instead of overriding `stop_recording`.
         """
-        if not self.view.is_format_readable(_EVENTS_FORMAT):
-            raise BadRequest(self.view.explain_format_wait("recording events", _EVENTS_FORMAT))
         with self.view.transaction() as tx:
             self.may_be_recording = True
             head = tx.get(_HEAD)

@@ -1,8 +1,7 @@
 """Each tenant's share of the event log: its latest events stay readable after other tenants have overwritten the ring.
 
 The active node copies events to `events/retained/<sequence>-<tenant key>` before the ring overwrites them, so that a
-write pays nothing for it. A node of an older version neither reads nor copies them. Its subscribers, and the others
-while it is active, then have only the ring. See docs/design/audit-and-tools.md#events.
+write pays nothing for it. See docs/design/audit-and-tools.md#events.
 """
 
 import asyncio

@@ -33,7 +33,7 @@ def encode_response(request_id: str, response: Response | None) -> EncodedRespon
         is_relayed = not response.mount_type  # the pipeline of another node or process has built it
         if is_relayed and raw.content_type == JSON and headers is None:
             return raw
-        return _add_sandbox(raw if headers is None else raw.with_headers(headers), is_relayed=is_relayed)
+        return _add_sandbox(raw if headers is None else raw.with_headers(headers))
     status = response.status or (404 if response.missing else 200)
     if status == 202 and response.data is None and not response.warnings:
         return EncodedResponse(202, headers=headers)
@@ -41,7 +41,7 @@ def encode_response(request_id: str, response: Response | None) -> EncodedRespon
     return EncodedResponse(status, _ENCODER.encode(body), headers=headers)
 
 
-def _add_sandbox(raw: EncodedResponse, *, is_relayed: bool) -> EncodedResponse:
+def _add_sandbox(raw: EncodedResponse) -> EncodedResponse:
     """Give a raw body an opaque origin. A plugin's page could otherwise take the token of the web UI.
 
     Browsers enforce every policy in a list, so the response's own policies can only restrict it further.
@@ -49,8 +49,7 @@ def _add_sandbox(raw: EncodedResponse, *, is_relayed: bool) -> EncodedResponse:
     headers = raw.headers or {}
     policies = [value for name, value in headers.items() if name.lower() == _CSP_NAME]
     if not policies or policies[0].partition(",")[0] not in {SANDBOX, SANDBOX_WITH_FORMS}:
-        # An older active node declares no policy for the form that confirms an OIDC login.
-        policies.insert(0, SANDBOX_WITH_FORMS if is_relayed else SANDBOX)
+        policies.insert(0, SANDBOX)
     others = {name: value for name, value in headers.items() if name.lower() not in {_CSP_NAME, _SNIFF_HEADER.lower()}}
     return msgspec.structs.replace(raw, headers={**others, CSP_HEADER: ", ".join(policies), _SNIFF_HEADER: "nosniff"})
 

@@ -1,8 +1,8 @@
 """The index from an entity alias's mount and name to the alias and its entity.
 
 An AppRole alias is named after the role ID, which is a credential, and storage keys are not encrypted. Such an alias
-is therefore indexed under a hash of its name: a public one in storage format 6, and a keyed one from format 7. An older
-entry moves at the next login, or from format 7 in the background.
+is therefore indexed under a keyed hash of its name. An entry from before storage format 7 has the name itself or a
+public hash, and moves at the next login or in the background.
 """
 
 from hashlib import blake2b
@@ -10,11 +10,10 @@ from typing import Final
 
 from strongroom_node.identity import keys
 from strongroom_node.identity.records import Alias
-from strongroom_node.sdk.internal.keyed_hash import KEYED_HASH_FORMAT, KeyedHash
+from strongroom_node.sdk.internal.keyed_hash import KeyedHash
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-_HASHED_NAME_FORMAT: Final = 6
 _DIGEST_BYTES: Final = 16
 _KEYED_HASH: Final = KeyedHash(keys.ALIAS_SALT)
 _KEYED_MARK: Final = "$"
@@ -32,7 +31,7 @@ def put_entry(tx: Transaction, alias: Alias) -> None:
     """Index an alias, in place of any entry for its name."""
     delete_entry(tx, alias)
     key = _build_plain_key(alias.mount_accessor, alias.name)
-    if _needs_hash(tx, alias):
+    if _needs_hash(alias):
         _KEYED_HASH.ensure_salt(tx)
         key = _hash_key(tx, key)
     tx.put(key, keys.pack_pair(alias.id, alias.owner))
@@ -48,20 +47,18 @@ def delete_entry(tx: Transaction, alias: Alias) -> None:
 
 def has_outdated_entry(reader: StorageView | Transaction, alias: Alias) -> bool:
     """Return whether an alias is indexed under a name that should be hashed."""
-    return _needs_hash(reader, alias) and reader.get(_build_plain_key(alias.mount_accessor, alias.name)) is not None
+    return _needs_hash(alias) and reader.get(_build_plain_key(alias.mount_accessor, alias.name)) is not None
 
 
 def list_unkeyed_names(view: StorageView, accessor: str, after: str, limit: int) -> list[str]:
     """Return a page of an AppRole mount's stored names that are due for a keyed hash, and seek past the others."""
-    if not view.is_format_readable(KEYED_HASH_FORMAT):
-        return []
     prefix = f"{keys.ALIAS_NAME}{accessor}/"
     names = [name for name in view.list_page(prefix, after, limit) if not name.startswith(_KEYED_MARK)]
     return names or view.list_page(prefix, max(after, f"{_KEYED_MARK}~"), limit)
 
 
-def _needs_hash(reader: StorageView | Transaction, alias: Alias) -> bool:
-    return alias.mount_type == "approle" and reader.is_format_readable(_HASHED_NAME_FORMAT)
+def _needs_hash(alias: Alias) -> bool:
+    return alias.mount_type == "approle"
 
 
 def _build_plain_key(accessor: str, name: str) -> str:

@@ -22,8 +22,6 @@ groups that an auth method reports, apply even above the limit, because ignoring
 policies that grant or deny access.
 """
 
-_MEMBER_COUNT_FORMAT: Final = 4
-"""The first format that stores a group's member count. Older nodes change memberships without updating the count."""
 
 _GROUP_COUNT_PREFIX: Final = b"<="
 
@@ -219,9 +217,8 @@ def move_memberships(tx: Transaction, source_id: str, target_id: str) -> None:
 def _adjust_member_count(tx: Transaction, group_id: str, difference: int) -> None:
     """Update a group's stored member count. Call this before writing the membership itself."""
     size = tx.get(keys.GROUP_SIZE + group_id)
-    if size is not None or tx.is_format_readable(_MEMBER_COUNT_FORMAT):
-        previous_size = len(list_members(tx, group_id)) if size is None else int(size)
-        tx.put(keys.GROUP_SIZE + group_id, b"%d" % (previous_size + difference))
+    previous_size = len(list_members(tx, group_id)) if size is None else int(size)
+    tx.put(keys.GROUP_SIZE + group_id, b"%d" % (previous_size + difference))
 
 
 def remove_members_batch(tx: Transaction, group_id: str, limit: int) -> bool:

@@ -44,7 +44,7 @@ PRESENT: Final = b"1"
 """Placeholder value for keys whose existence is all that matters."""
 WRITTEN_BY_LOGIN: Final = b"login"
 WRITTEN_BY_SCIM: Final = b"scim"
-"""Values under `GROUP_MEMBER`. A login may append `:ROLE`. Older nodes check only that the key exists."""
+"""Values under `GROUP_MEMBER`. A login may append `:ROLE`."""
 
 _NAME_BYTES_MAX: Final = 200
 _PLAIN_NAME: Final = re.compile(rf"[\w-][\w.-]{{0,{_NAME_BYTES_MAX - 1}}}", re.ASCII)

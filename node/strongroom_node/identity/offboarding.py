@@ -10,14 +10,10 @@ import msgspec
 
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity, encode
-from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-REQUIRED_FORMAT: Final = 5
-"""An older node would issue tokens without a generation, and accept the old ones once the entity is enabled again."""
 
 
 class Offboarding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -65,13 +61,6 @@ def get(source: StorageView | Transaction, entity_id: str) -> Offboarding | None
 def put(tx: Transaction, entity_id: str, offboarding: Offboarding) -> None:
     """Store the state of an offboarding."""
     tx.put(keys.ENTITY_OFFBOARDED + entity_id, encode(offboarding))
-
-
-def require_supported(view: StorageView) -> None:
-    """Raise BadRequest while the cluster has a node or site that does not know offboarding."""
-    if not view.is_format_readable(REQUIRED_FORMAT):
-        reason = view.explain_format_wait("offboarding", REQUIRED_FORMAT)
-        raise BadRequest(f"{reason}; until then, disable the entity and use sys/leases/revoke-owner")
 
 
 def begin(tx: Transaction, entity: Entity, now: float, excluded_namespace_ids: Collection[str]) -> Entity:

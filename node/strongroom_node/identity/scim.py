@@ -36,8 +36,6 @@ _REQUIRED: Final = "scim/required/"
 
 _LOGIN_CLIENTS_MAX: Final = 1000
 """Clients that a first login searches, in one transaction. A namespace has one for each identity provider."""
-LINK_FORMAT: Final = 6
-"""Older nodes would ignore a client's newer settings, and rename its linked groups."""
 MAX_SILENCE_SECONDS_DEFAULT: Final = 30 * 86400
 """Providers send only changes, and a small company has none for weeks."""
 

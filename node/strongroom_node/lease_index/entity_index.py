@@ -16,9 +16,6 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-REQUIRED_FORMAT: Final = 6
-"""An older active node would issue tokens that the index lacks."""
-
 STATE_KEY: Final = "entity-index"
 BUILDING: Final = b"building"
 COMPLETE: Final = b"complete"

@@ -45,8 +45,6 @@ if TYPE_CHECKING:
     from strongroom_node.core.components import Components
     from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 
-REQUIRED_FORMAT: Final = 3
-"""The first storage format with namespaces. An older active node would neither serve them nor expire their leases."""
 
 PAGE_SIZE: Final = 64
 """Records read between yields to the event loop."""
@@ -217,8 +215,6 @@ class Descendants:
         return record
 
     def _build_child_record(self, tx: Transaction, name: str) -> NamespaceRecord:
-        if not self._tree.node.barrier.is_format_readable(REQUIRED_FORMAT):
-            raise BadRequest(self._tree.node.barrier.explain_format_wait("a namespace", REQUIRED_FORMAT))
         if len(self._ancestor_ids) >= DEPTH_MAX:
             raise BadRequest(f"namespaces can be nested at most {DEPTH_MAX} levels deep")
         self._require_room_for_child(tx, name)

@@ -11,7 +11,6 @@ import msgspec
 
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, is_valid_name, parse_namespace_suffix
 from strongroom_node.sdk.errors import NamespaceLocked, NotFound
-from strongroom_node.sdk.internal.keyed_hash import KEYED_HASH_FORMAT
 from strongroom_node.sdk.namespace import ROOT_ID, ROOT_NAMESPACE, Namespace
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import NAMESPACE_PREFIX
@@ -30,7 +29,7 @@ It is four times the number of namespaces that can be loaded at once, because mi
 _GENERATION_NAME: Final = "records"
 """Name of the generation counter that changes with every write of a record, and so invalidates the lookup caches."""
 
-_MIGRATION_MARKER: Final = f"format-{KEYED_HASH_FORMAT}"
+_MIGRATION_MARKER: Final = "format-7"
 """Written once every namespace from before this storage format has its periodic work scheduled."""
 
 
@@ -132,8 +131,8 @@ class NamespaceStore:
 
     @property
     def needs_migration(self) -> bool:
-        """Return whether the storage format has been raised, and the namespaces' migration is not yet scheduled."""
-        return not self._scope.generation(_MIGRATION_MARKER) and self._barrier.is_format_readable(KEYED_HASH_FORMAT)
+        """Return whether the migration of the namespaces' old storage keys is not yet scheduled."""
+        return not self._scope.generation(_MIGRATION_MARKER)
 
     def mark_migration_scheduled(self, tx: Transaction) -> None:
         """Record that no namespace waits for its migration to be scheduled."""

@@ -48,17 +48,6 @@ PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
 The length is limited because the policy may be parsed each time a password is generated.
 """
 
-_CONDITIONS_FORMAT: Final = 4
-"""The storage format that introduced `control_group` and `mfa_methods`. Older nodes ignore them and grant access."""
-
-_PASSKEY_FORMAT: Final = 5
-"""The storage format that introduced `require_passkey`. Older nodes turn a rule that has it into a denial."""
-
-_SETTINGS_FORMAT: Final = 5
-"""The storage format that introduced expiry, check-and-set and list filters.
-
-Older nodes ignore an expiry, reset the version, and cannot parse a filter.
-"""
 
 _CAS_CREATE_ONLY: Final = -1
 
@@ -171,26 +160,10 @@ class PolicyStore:
             raise BadRequest("policy name missing")
         if name in IMMUTABLE_POLICIES:
             raise BadRequest(f'cannot update "{name}" policy')
-        if not self._acl_policies.is_format_readable(_CONDITIONS_FORMAT) and any(
-            rule.has_conditions for rule in policy.rules
-        ):
-            raise BadRequest(self._acl_policies.explain_format_wait("control_group or mfa_methods", _CONDITIONS_FORMAT))
-        if not self._acl_policies.is_format_readable(_SETTINGS_FORMAT) and any(
-            rule.list_filter for rule in policy.rules
-        ):
-            feature = "list_scan_response_keys_filter_path"
-            raise BadRequest(self._acl_policies.explain_format_wait(feature, _SETTINGS_FORMAT))
-        if not self._acl_policies.is_format_readable(_PASSKEY_FORMAT) and any(
-            rule.requires_passkey_approval for rule in policy.rules
-        ):
-            raise BadRequest(self._acl_policies.explain_format_wait("require_passkey", _PASSKEY_FORMAT))
         return policy
 
     async def _put_policy(self, name: str, text: str, settings: PolicySettings, cas: int | None) -> None:
-        view = self._acl_policies
-        if (settings != DEFAULT_SETTINGS or cas is not None) and not view.is_format_readable(_SETTINGS_FORMAT):
-            raise BadRequest(view.explain_format_wait("ttl, expiration, cas or cas_required", _SETTINGS_FORMAT))
-        with view.transaction() as tx:
+        with self._acl_policies.transaction() as tx:
             current = self._read_in_transaction(tx, name)
             version = 0 if current is None else current.version
             is_required = settings.is_cas_required or (current is not None and current.settings.is_cas_required)

@@ -30,8 +30,6 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `path` is empty (global), a mount path, or a path below a mount, optionally ending in `*`. With a `role`, the quota
     counts only logins with that role. A client that exceeds it is blocked for `block_interval` seconds.
-
-    Defaults are not stored, because the handback of release 0.6.0 omits a quota with a field that it does not know.
     """
 
     name: str

@@ -23,10 +23,6 @@ _REMEDY_PATHS: Final = ("sys/problems", "sys/quotas/")
 
 _RULES_PREFIX: Final = "rate-limit/"
 _CHANGES_KEY: Final = "changes"
-_CHANGES_FORMAT: Final = 4
-"""The storage format that introduced the `QuotaChanges` record. Older nodes change rules without updating it."""
-_GROUPING_FORMAT: Final = 7
-"""The storage format that introduced `group_by`. Older nodes would count by address, and drop the field on a write."""
 _CHANGED_NAMES_MAX: Final = 64
 """The maximum number of names in `QuotaChanges`, which is several times Terraform's default parallelism.
 
@@ -194,14 +190,8 @@ class QuotaStore:
             )
             self._limits.add(rule)
 
-    def require_readable(self, rule: RateLimit) -> None:
-        """Raise BadRequest if a node of an older version would misread the rate limit."""
-        if rule.group_by != "ip" and not self._view.is_format_readable(_GROUPING_FORMAT):
-            raise BadRequest(self._view.explain_format_wait(f"group_by={rule.group_by}", _GROUPING_FORMAT))
-
     async def put(self, rule: RateLimit) -> None:
-        """Store a rate limit, which resets the counts of its clients. Raises BadRequest."""
-        self.require_readable(rule)
+        """Store a rate limit, which resets the counts of its clients."""
         with self._view.transaction() as tx:
             tx.put(_RULES_PREFIX + rule.name, msgspec.msgpack.encode(rule))
             self._record_change(tx, rule.name)
@@ -223,8 +213,6 @@ class QuotaStore:
 
     def _record_change(self, tx: Transaction, name: str) -> None:
         packed = tx.get(_CHANGES_KEY)
-        if packed is None and not tx.is_format_readable(_CHANGES_FORMAT):
-            return
         old_changes = QuotaChanges() if packed is None else _decode_changes(packed)
         new_changes = QuotaChanges(count=old_changes.count + 1, names=(*old_changes.names, name)[-_CHANGED_NAMES_MAX:])
         tx.put(_CHANGES_KEY, msgspec.msgpack.encode(new_changes))

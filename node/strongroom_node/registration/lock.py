@@ -1,7 +1,6 @@
 """`ha_storage "consul"`: the active node holds Vault's lock key, for tools that read it.
 
-The database alone elects, and no change of leadership waits for Consul. Nodes of 0.7.0 and earlier campaign only while
-they hold the key, so a standby never holds it.
+The database alone elects, and no change of leadership waits for Consul. A standby never holds the key.
 
 Source: developer.hashicorp.com/consul/api-docs/session, and "Blocking queries". A session that is not renewed expires
 after its TTL, or up to twice that. A new active node therefore releases the key on behalf of its predecessor.
@@ -46,7 +45,7 @@ _log = structlog.get_logger("core.ha")
 
 
 class LockHolder(msgspec.Struct, frozen=True):
-    """The key's value. Nodes of 0.7.0 and earlier write only `holder`, and Vault writes a UUID."""
+    """The key's value. Vault writes a UUID instead."""
 
     api_address: str = msgspec.field(name="holder")
     cluster_id: str

@@ -19,9 +19,6 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.crypto.entropy import random_uuid
 
-_REQUIRED_FORMAT: Final = 4
-"""The storage format that introduced inline auth. An older active node would ignore the inline auth headers."""
-
 _MFA_HEADER: Final = "X-Vault-MFA"
 _MFA_VALIDATE_PATH: Final = "sys/mfa/validate"
 
@@ -57,16 +54,6 @@ class InlineAuthenticator:
                 return await self._namespace_router.handle(request)
             finally:
                 request.token, request.inline_entry, request.headers = "", None, headers  # for forwarding
-
-    def require_forwardable(self, request: Request) -> None:
-        """Raise BadRequest for a request with inline authentication if the active node may not support it."""
-        if PATH_HEADER in request.headers and not self._namespaces.node.barrier.is_format_readable(_REQUIRED_FORMAT):
-            raise BadRequest(
-                self._namespaces.node.barrier.explain_format_wait(
-                    "forwarding a request with inline authentication", _REQUIRED_FORMAT, with_names=False
-                )
-                + "; log in instead"
-            )
 
     def is_replayable(self, request: Request) -> bool:
         """Return whether a standby can recover the outcome of a forwarded write whose response was lost.

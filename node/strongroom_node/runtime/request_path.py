@@ -62,7 +62,6 @@ def build_request_dispatcher(
         run=run,
         select_node=namespace_router.select_node,
         is_replayable=inline.is_replayable,
-        require_forwardable=inline.require_forwardable,
         cluster_id=namespaces.node.settings.cluster_id,
         wait_for_other_cluster_index=site_gate.wait_for_other_cluster_index,
     )

@@ -43,8 +43,6 @@ COUNTERS_KIND: Final = "usage"
 FLUSH_KIND: Final = "usage-flush"
 """The message type that requests a flush from another node. On success, the response has the same type."""
 
-USAGE_COUNTERS_FORMAT: Final = 3
-"""The cluster format version that introduced usage counters. Every node that supports it counts its requests."""
 
 _START_TIME_KEY: Final = "usage-began"
 
@@ -160,7 +158,7 @@ class UsageService:
             return
         payload = msgspec.msgpack.encode((namespace_id, encode_chunk(chunk)))
         response = await forwarder.send({KIND_FIELD: COUNTERS_KIND}, payload)
-        if response.status == 400:  # the active node is of an older version, or does not track usage
+        if response.status == 400:  # the active node does not track usage
             raise BadRequest("the active node does not accept usage counters")
         if response.status != 204:
             raise CommitUnknown("the active node did not confirm the usage counters")
@@ -192,7 +190,7 @@ class UsageService:
             except Unavailable as error:  # respond with 400, so that a standby keeps its counters and retries
                 raise BadRequest(str(error)) from error
             return
-        if self._view.get(_START_TIME_KEY) is None and self._view.is_format_readable(USAGE_COUNTERS_FORMAT):
+        if self._view.get(_START_TIME_KEY) is None:
             with self._view.transaction() as tx:
                 tx.put(_START_TIME_KEY, b"%d" % self._core.now())
             await tx.commit()

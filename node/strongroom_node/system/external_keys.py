@@ -39,7 +39,6 @@ KEYS_MAX: Final = 1000
 GRANTS_MAX: Final = 256
 """Maximum grants per key. The grants are stored in the key's record."""
 
-_STORAGE_FORMAT_MIN: Final = 4
 _SERVER_FIELDS: Final = ("address", "endpoint", "tls_skip_verify", "tls_ca_cert_bytes", "tls_server_name")
 """The fields that decide which server receives the credentials."""
 _REDACTED: Final = "(redacted)"
@@ -111,8 +110,6 @@ async def read_config(engine: "SystemEngine", request: Request) -> Response:
 async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Create, replace or patch a configuration."""
     view, name = _get_view(engine), _get_config_name(request)
-    if not view.is_format_readable(_STORAGE_FORMAT_MIN):
-        raise BadRequest(view.explain_format_wait("an external key", _STORAGE_FORMAT_MIN))
     before = _require_config(view, request) if request.operation is Operation.PATCH else None
     plugin = request.get("plugin") or (before.plugin if before else "")
     if not plugin:

@@ -22,7 +22,7 @@ WATCH: Final = "watch"
 OVER_QUOTA: Final = "over-quota"
 """The pseudo-operation that counts the requests that a quota rejected, in place of their own operation.
 
-Its counters are not allowed, so no report takes them for an access. Release 0.6.0 adds them to the number of denials.
+Its counters are not allowed, so no report takes them for an access.
 """
 
 CHUNK_COUNTERS_MAX: Final = 1000

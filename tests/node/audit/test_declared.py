@@ -110,14 +110,6 @@ async def test_delayed_delivery_to_the_old_file_omits_later_raw_records(node, ru
     assert "plain-value" in (tmp_path / "b.log").read_text()
 
 
-async def test_audit_format_options_are_not_changed_while_a_node_runs_an_older_version(node, rules, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
-    node.core.audit_manager.reload(rules(format_stanza("discard", options="log_raw = true")))
-    with pytest.raises(BadRequest, match="requires storage format 4"):
-        await node.core.audit_manager.declared.apply()
-    assert "log_raw" not in get_devices(node)["main/"].options
-
-
 async def test_active_node_without_the_audit_stanza_keeps_the_device_but_enforces_audit_file_dirs(node, rules):
     manager = node.core.audit_manager
     await node.core.active_duties.stop()
@@ -158,15 +150,12 @@ async def test_renamed_stanza_removes_the_old_device_once_its_conflict_is_resolv
     assert set(get_devices(node)) == {"api/", "other/"}
 
 
-async def test_removing_an_unapplied_stanza_does_not_disable_an_api_created_device_at_the_same_path(
-    node, rules, monkeypatch
-):
+async def test_removing_an_unapplied_stanza_does_not_disable_an_api_created_device_at_the_same_path(node, rules):
     await node.request("update", "sys/audit/api", type="file", options={"file_path": "discard"})
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     manager, main = node.core.audit_manager, format_stanza("discard")
     for text in (main + format_stanza("discard", "api", "log_raw = true"), main):
         manager.reload(rules(text))
-        await manager.declared.apply_or_log()
+    await manager.declared.apply()
     assert set(get_devices(node)) == {"api/", "main/"}
 
 

@@ -7,7 +7,6 @@ from support.harness.inline_auth import JWT_CONFIG, JWT_ROLE, sign_jwt
 from support.harness.node import running_node
 
 from strongroom_node.identity import groups, keys
-from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 
 ROLE = {**JWT_ROLE, "groups_claim": "groups", "bound_claims": {"groups": "search", "verified": True}}
@@ -196,14 +195,6 @@ async def test_pending_login_does_not_undo_a_removal_during_mfa(node, bob):
     await log_in(node, groups=["search"])
     await validate_mfa(node, auth, *factor)
     assert list_groups(node, bob) == {"search", "other"}
-
-
-async def test_older_node_completes_no_pending_login_whose_groups_it_would_ignore(node, bob, monkeypatch):
-    factor = await enforce_mfa(node, bob, "other")
-    auth = await log_in(node, groups=["search", "other"])
-    monkeypatch.setattr(PendingLogins, "get", lambda self, key: self._find_login(self._view, key)[1])  # as in 0.7.0
-    with pytest.raises(BadRequest, match="log in again"):
-        await validate_mfa(node, auth, *factor)
 
 
 async def test_group_sync_ignores_a_deleted_entity(node, bob):

@@ -46,9 +46,8 @@ async def test_two_phase_login_issues_a_token_after_validation(node, mfa):
         await validate(node, auth, **{method: [authenticator.passcode(steps=1)]})
 
 
-async def test_id_of_a_login_that_may_self_enroll_is_no_storage_key_at_format_5(node, mfa, monkeypatch):
+async def test_id_of_a_login_that_may_self_enroll_is_no_storage_key(node, mfa):
     await node.request("update", f"identity/mfa/method/totp/{mfa[0]}", issuer="i", enable_self_enrollment=True)
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number <= 5)
     login_id = (await log_in(node, alias="new")).mfa_requirement["mfa_request_id"]
     assert login_id not in "".join(node.core.components.identity.mfa.view.walk())
     body = {"mfa_request_id": login_id, "mfa_method_id": mfa[0]}

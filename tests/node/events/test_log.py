@@ -69,12 +69,6 @@ async def test_stop_recording_deletes_the_events_and_invalidates_positions(node)
         read_types(node, position)
 
 
-async def test_event_recording_does_not_start_until_all_nodes_are_upgraded(node, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
-    with pytest.raises(BadRequest, match="storage format 4"):
-        await node.log.start_recording()
-
-
 @pytest.mark.parametrize("hook", ["on_state_replaced", "on_role_changed"])
 async def test_event_recording_enabled_elsewhere_takes_effect_after_a_restore_or_site_role_change(node, hook):
     await node.put("before")

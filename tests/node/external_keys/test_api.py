@@ -79,11 +79,6 @@ async def test_config_key_and_grant_limits_reject_new_records_but_allow_updates(
         assert "at most 1" in str(await node.expect_error("update", f"{path}secret", "root", fields))
 
 
-async def test_config_is_rejected_while_an_older_node_is_in_the_cluster(node, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
-    assert "storage format 4" in str(await node.expect_error("update", f"{CONFIGS}/r", "root", REMOTE))
-
-
 async def test_api_cannot_name_a_pkcs11_library_by_path(node, tmp_path):
     config = {"plugin": "pkcs11", "lib": str(tmp_path / "library.so"), "token_label": "ca", "pin": "1234"}
     assert "unknown library alias" in str(await node.expect_error("update", f"{CONFIGS}/r", "root", config))

@@ -148,15 +148,11 @@ async def test_unsupported_options_and_operations_for_external_keys_are_rejected
         assert message in str(error)
 
 
-async def test_restore_is_rejected_with_a_bad_reference_or_while_an_older_node_is_in_the_cluster(
-    node, hsm, monkeypatch
-):
+async def test_restore_is_rejected_with_a_bad_reference(node, hsm):
     await create(node, hsm, generate_key("p256"), **OPEN)
     backup = (await node.request("read", "app/backup/e")).data["backup"]
     modified = b64encode(b64decode(backup).replace(b"hsm:k", b"hsm/k")).decode()
     assert "invalid external key" in str(await node.expect_error("update", "app/restore/x", backup=modified))
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
-    assert "storage format 4" in str(await node.expect_error("update", "app/restore/x", backup=backup))
 
 
 async def test_sweep_closes_the_client_of_a_configuration_that_another_process_deleted(node, hsm):

@@ -46,8 +46,8 @@ def test_built_in_page_may_allow_only_forms(declared, sent):
     assert encode_from_mount({CSP: declared}, is_external=False).headers[CSP] == sent
 
 
-def test_standby_sandboxes_the_page_of_an_older_active_node():
-    assert encode_response("r", Response(raw=PAGE)).headers == {CSP: "sandbox allow-forms", SNIFF: "nosniff"}
+def test_relayed_page_without_a_policy_is_sandboxed():
+    assert encode_response("r", Response(raw=PAGE)).headers == {CSP: "sandbox", SNIFF: "nosniff"}
 
 
 def test_json_envelope_gets_no_header_even_if_it_is_relayed():

@@ -1,24 +1,25 @@
-"""A role ID names an alias, but appears in no storage key once all nodes can find it under its hash."""
+"""A role ID names an alias, but appears in no storage key."""
 
 import pytest
 from support.harness.mounted import build_mount
 from support.pytest_plugins import request_observer
 
-from strongroom_node.identity import entities
+from strongroom_node.identity import entities, keys
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_storage.barrier.barrier import Barrier
 
 APPROLE = build_mount("approle", is_auth=True)
 INDEX = f"alias/name/{APPROLE.accessor}"
 
 
 @pytest.fixture
-async def old_entity_id(identity, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(Barrier, "is_format_readable", lambda _barrier, number: number <= 5)
-        for _ in range(2):
-            entity_id = await identity.ensure_entity(APPROLE, "role-id")
-    assert identity.view.walk(INDEX) == ["role-id"]
+async def old_entity_id(identity):
+    entity_id = await identity.ensure_entity(APPROLE, "role-id")
+    (name,) = identity.view.walk(INDEX)
+    with identity.view.transaction() as tx:
+        tx.put(f"{INDEX}/role-id", tx.get(f"{INDEX}/{name}"))
+        tx.delete(f"{INDEX}/{name}")
+        tx.delete(keys.ALIAS_SALT)
+    await tx.commit()
     return entity_id
 
 

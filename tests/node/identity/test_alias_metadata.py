@@ -7,9 +7,8 @@ from support.fakes.authenticator import Authenticator
 from support.harness.inline_auth import JWT_CONFIG, JWT_ROLE, sign_jwt
 from support.harness.node import running_node
 
-from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.identity.mfa.validator import MFAValidator
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.errors import PermissionDenied
 
 
 async def log_in(node, team, headers=None):
@@ -96,10 +95,3 @@ async def test_mfa_method_sees_the_metadata_of_the_pending_login(node, bob, monk
     monkeypatch.setattr(MFAValidator, "validate", reject_with_team)
     with pytest.raises(PermissionDenied, match="prod"):
         await validate_mfa(node, bob, await log_in(node, "prod"), bob.passcode)
-
-
-async def test_older_node_completes_no_pending_login_whose_metadata_it_would_ignore(node, bob, monkeypatch):
-    auth = await log_in(node, "prod")
-    monkeypatch.setattr(PendingLogins, "get", lambda self, key: self._find_login(self._view, key)[1])  # as in 0.8.0
-    with pytest.raises(BadRequest, match="log in again"):
-        await validate_mfa(node, bob, auth, bob.passcode)

@@ -33,21 +33,14 @@ async def test_group_size_ignores_repeated_adds_and_removes_and_needs_no_scan(id
     assert groups.count_members(identity.view, group.id) == 2
 
 
-async def test_group_size_is_stored_only_once_all_nodes_are_upgraded(identity, store, group, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
-        await change(identity, group.id, (groups.add_member, ANN), (groups.add_member, BOB))
-    assert identity.view.get(keys.GROUP_SIZE + group.id) is None
+async def test_group_without_a_stored_size_is_counted_and_gets_one_at_its_next_change(identity, group):
+    await change(identity, group.id, (groups.add_member, ANN), (groups.add_member, BOB))
+    with identity.view.transaction() as tx:
+        tx.delete(keys.GROUP_SIZE + group.id)
+    await tx.commit()
     assert groups.count_members(identity.view, group.id) == 2
     await change(identity, group.id, (groups.add_member, EVE))
     assert identity.view.get(keys.GROUP_SIZE + group.id) == b"3"
-
-
-async def test_stored_group_size_is_updated_even_while_an_older_format_is_in_use(identity, store, group, monkeypatch):
-    await change(identity, group.id, (groups.add_member, ANN))
-    monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
-    await change(identity, group.id, (groups.add_member, BOB))
-    assert groups.count_members(identity.view, group.id) == 2
 
 
 async def test_deleting_a_group_deletes_its_stored_size(identity, group):

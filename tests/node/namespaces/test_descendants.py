@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.harness.namespaces import create_namespaces, create_token, run_due_work
 from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound
@@ -56,13 +56,6 @@ async def test_a_mount_and_a_namespace_never_share_a_name(node):
 async def test_namespace_deeper_than_eight_levels_is_rejected(node):
     await create_namespaces(node, *("b" + "/n" * depth for depth in range(1, 8)))
     assert "at most 8 levels" in (await node.expect_error("update", "b/" + "n/" * 7 + "sys/namespaces/n")).messages[0]
-
-
-async def test_no_namespace_is_created_while_a_cluster_member_runs_an_older_version(node):
-    node.core.store.barrier.is_format_readable = lambda number: number <= 2
-    before = list_keys(node)
-    assert "upgraded or removed: the older nodes" in (await node.expect_error("update", "sys/namespaces/d")).messages[0]
-    assert list_keys(node) == before
 
 
 async def test_api_lock_rejects_all_requests_to_the_subtree_but_leases_still_expire(node):

@@ -7,7 +7,6 @@ from support.harness.clocks import FakeClock
 from support.harness.mounted import open_memory
 
 from strongroom_node.plugin_host.backend.storage import PLUGIN_KEY_BYTES_MAX, PluginStorage
-from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.errors import InputRefused
 
 SEGMENTS = ["a", "b", ".long-keys", "c" * 120, "é" * 127, "d" * 255, "e" * 600]
@@ -51,10 +50,3 @@ async def test_reads_and_listings_equal_those_of_a_map(view):
 async def test_invalid_long_key_is_rejected(view, key):
     with pytest.raises(InputRefused):
         await write(view, key, b"")
-
-
-async def test_long_key_is_rejected_until_every_node_can_find_it(view, monkeypatch):
-    monkeypatch.setattr(type(view), "is_format_readable", lambda _view, number: number < 5)
-    await write(view, "short", b"")
-    with pytest.raises(BadRequest, match="format 5"):
-        await write(view, "a" * 600, b"")

@@ -8,7 +8,7 @@ from support.harness.node import running_node
 
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
-from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
+from strongroom_node.sdk.errors import NotFound, PermissionDenied
 from strongroom_node.sdk.request import Operation
 
 ALL = ("read", "update", "list", "sudo")
@@ -91,12 +91,6 @@ async def test_key_whose_rendered_path_is_too_long_is_hidden(node):
 def test_unsupported_template_is_rejected_by_name(template):
     with pytest.raises(PolicyInvalid, match=KEY):
         parse_policy("p", format_filter(template=template))
-
-
-async def test_filter_waits_for_all_nodes(node, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 5)
-    with pytest.raises(BadRequest, match="storage format 5"):
-        await node.policy("p", format_filter())
 
 
 @pytest.mark.parametrize("operation", ["list", "scan"])

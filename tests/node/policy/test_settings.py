@@ -98,10 +98,10 @@ async def test_cas_required_guards_the_next_write_and_one_concurrent_write_wins(
     }
 
 
-@pytest.mark.parametrize("fields", [{"ttl": 1}, {"expiration": 4_000_000_000}, {"cas": -1}, {"cas_required": True}])
-async def test_settings_wait_for_all_nodes_unless_they_are_empty(node, monkeypatch, fields):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 5)
-    with pytest.raises(BadRequest, match="storage format 5"):
-        await write(node, **fields)
-    for empty in ("", None):
-        await write(node, **dict.fromkeys(fields, empty))
+@pytest.mark.parametrize("field", ["ttl", "expiration", "cas", "cas_required"])
+@pytest.mark.parametrize("empty", ["", None])
+async def test_empty_setting_neither_restricts_a_write_nor_expires_the_policy(node, field, empty):
+    for _ in range(2):
+        await write(node, **{field: empty})
+    data = (await node.request("read", PATH)).data
+    assert (data["version"], data["cas_required"], data.get("expiration")) == (2, False, None)

@@ -1,6 +1,5 @@
 """`group_by` and `secondary_rate` decide which requests share a rate limit."""
 
-import msgspec
 import pytest
 from support.harness.namespaces import create_namespaces
 from support.harness.node import running_node
@@ -129,14 +128,3 @@ async def test_write_replaces_the_grouping_with_the_defaults_of_vault(node, fiel
 async def test_invalid_grouping_is_rejected(node, fields, message):
     with pytest.raises(BadRequest, match=message):
         await node.request("update", QUOTA, rate=100, **fields)
-
-
-async def test_only_the_fields_of_the_previous_release_are_stored_until_all_nodes_read_groupings(node, monkeypatch):
-    barrier = node.core.store.barrier
-    monkeypatch.setattr(barrier, "is_format_readable", lambda number: number < 7)
-    for group_by in ("none", "entity_then_ip"):
-        with pytest.raises(BadRequest, match=f"group_by={group_by} requires storage format 7"):
-            await node.request("update", QUOTA, rate=100, group_by=group_by)
-    await node.request("update", QUOTA, rate=100, group_by="ip")
-    stored = msgspec.msgpack.decode(barrier.view("sys/quota/").get("rate-limit/q"))
-    assert stored.keys().isdisjoint({"group_by", "secondary_rate"})

@@ -102,12 +102,6 @@ async def test_all_quotas_are_reloaded_after_a_snapshot_restore(stores, store):
     assert list(reader.list_names()) == ["raw"]
 
 
-async def test_no_change_record_is_written_while_an_older_node_may_write_quotas(stores, store, monkeypatch):
-    monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
-    await load_first_rule(*stores)
-    assert store.barrier.view("sys/quota/").list_page() == ["rate-limit/"]
-
-
 @pytest.fixture
 async def store():
     store = await open_memory(FakeClock())

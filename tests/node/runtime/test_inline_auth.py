@@ -287,15 +287,10 @@ async def test_node_local_request_is_not_forwarded_when_its_login_needs_the_acti
     assert request.declaration.where.value == "own"
 
 
-async def test_inline_auth_request_is_never_replayed_and_not_forwarded_to_an_older_node(node, monkeypatch):
+async def test_inline_auth_request_is_never_replayed(node):
     inline = InlineAuthenticator(node.core.namespaces)
     assert inline.is_replayable(build_request({}, "update"))
     assert not inline.is_replayable(build_request(HEADERS, "update"))
-    inline.require_forwardable(build_request(HEADERS))
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
-    inline.require_forwardable(build_request({}))
-    with pytest.raises(BadRequest, match="requires storage format 4"):
-        inline.require_forwardable(build_request(HEADERS))
 
 
 @pytest.mark.parametrize("path", ["secret//data/a", "secret/data//a", "missing//a"])

@@ -199,12 +199,6 @@ async def test_secrets_are_synced_again_by_a_node_that_did_not_witness_the_resto
             await synced.settle(1)
 
 
-async def test_sync_waits_until_all_nodes_are_upgraded(node, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 3)
-    with pytest.raises(BadRequest, match="upgraded"):
-        await node.request("update", f"{BASE}/aws-sm/x", **KEYS)
-
-
 async def test_namespace_syncs_with_its_own_credentials_and_leaves_no_background_work_scheduled(sync, node, store):
     (namespace_id,) = await create_namespaces(node, "team")
     tenant = await replace(sync, prefix="team/").create()

@@ -107,9 +107,3 @@ async def test_webhook_needs_sudo_in_the_root_namespace(hook):
     await hook.node.request("update", "sys/namespaces/team")
     await hook.node.expect_error("update", f"team/{hook.path}", **settings)
     assert hook.node.core.webhooks.store.list_ids() == {}
-
-
-async def test_webhook_is_rejected_while_an_older_node_could_become_active(hook, monkeypatch):
-    monkeypatch.setattr(hook.node.core.store.barrier, "is_format_readable", lambda number: number < 4)
-    with pytest.raises(BadRequest, match="storage format 4"):
-        await hook.create()

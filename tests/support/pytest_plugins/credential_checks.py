@@ -53,7 +53,6 @@ _CREDENTIAL_TEXT = re.compile(r"PRIVATE KEY-----|^hv[sb]\.")
 _WORD = re.compile(r"[\w-]{16,128}", re.ASCII)
 _RANDOM_WORD = re.compile(r"[0-9a-f-]{32,}|.*([a-z0-9][A-Z].*){2}")
 _KEY = re.compile(r"(?:ns/[^/]+/)?((?:logical|auth)/[^/]+/)?(.*)", re.DOTALL)
-_HASHED_FROM_FORMAT_6 = frozenset({"mfa_request_id", "role_id"})
 _KEY_REPORTS = frozenset({"takeover", "replication/dr/lost"})
 """The routes whose field `path` is a storage key, so that it is always found in one."""
 _CALLERS_DATA_TYPES = frozenset({"kv", "cubbyhole"})
@@ -107,8 +106,6 @@ class CredentialChecks:
         for name, text, is_credential in _iter_response_values(observed):
             if is_credential and text not in sent and name != "wrapping_token":
                 credential_names.append(name)
-            if name in _HASHED_FROM_FORMAT_6 and not route.engine.view.is_format_readable(6):
-                continue
             if name == "path" and path.pattern in _KEY_REPORTS and not is_credential:
                 continue
             for word in _find_random_words(text):

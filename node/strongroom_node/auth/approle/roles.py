@@ -1,6 +1,5 @@
 """Create, read and update AppRole roles."""
 
-from functools import partial
 from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, AppRoleEngine, Role
@@ -16,8 +15,6 @@ from strongroom_storage.crypto.entropy import random_base62, random_uuid
 
 _PREFIX_CHARACTERS: Final = 20  # 119 bits, so no two roles share a storage prefix.
 _HASH_KEY_CHARACTERS: Final = 43  # 256 bits. The key is text, because Vault stores it as a JSON string.
-_HMAC_FORMAT: Final = 4
-"""The storage format that `uses_hmac` needs. An older node would look a secret ID up under another hash."""
 
 NAME_FIELD: Final[dict[str, Field]] = {"role_name": Name("Name of the role; not case-sensitive.")}
 ROLE_ID_FIELD: Final[dict[str, Field]] = {"role_id": Text("Identifier of the role for logins; random by default.")}
@@ -71,13 +68,13 @@ def generate_secret_id_prefix() -> str:
     return random_base62(_PREFIX_CHARACTERS)
 
 
-def _create_or_update_role(before: Role | None, request: Request, *, uses_hmac: bool = False) -> Role:
+def _create_or_update_role(before: Role | None, request: Request) -> Role:
     if before is None:
         before = Role(
             role_id=random_uuid(),
             secret_id_prefix=generate_secret_id_prefix(),
             hash_key=random_base62(_HASH_KEY_CHARACTERS).encode(),
-            uses_hmac=uses_hmac,
+            uses_hmac=True,
             local_secret_ids=request.get("local_secret_ids", False),
         )
     elif request.get("local_secret_ids", before.local_secret_ids) != before.local_secret_ids:
@@ -93,8 +90,7 @@ def _update_existing_role(before: Role | None, request: Request) -> Role:
 
 
 async def _write_role(engine: AppRoleEngine, request: Request) -> Response | None:
-    build_record = partial(_create_or_update_role, uses_hmac=engine.view.is_format_readable(_HMAC_FORMAT))
-    await ROLES.update_from_request(engine, request, build_record)
+    await ROLES.update_from_request(engine, request, _create_or_update_role)
     return None
 
 

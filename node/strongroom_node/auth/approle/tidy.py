@@ -12,7 +12,6 @@ from strongroom_node.auth.approle.secret_id_store import (
     delete_secret_id,
     parse_expiry_key,
 )
-from strongroom_node.sdk.internal.keyed_hash import KEYED_HASH_FORMAT
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -32,9 +31,7 @@ async def run_periodic_work(engine: AppRoleEngine) -> float:
 async def _rehash_role_ids(engine: AppRoleEngine) -> None:
     prefix = role_id_index.LEGACY_PREFIX
     after = ""
-    while engine.view.is_format_readable(KEYED_HASH_FORMAT) and (
-        page := engine.view.list_page(prefix, after, PAGE_SIZE)
-    ):
+    while page := engine.view.list_page(prefix, after, PAGE_SIZE):
         with engine.view.transaction() as tx:
             for digest in page:
                 name = (tx.get(prefix + digest) or b"").decode()

@@ -16,7 +16,6 @@ from strongroom_node.auth.jwt.state import STATE_TTL_SECONDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, Map, Name, SignedDuration, StringList, Text
 from strongroom_node.sdk.internal.list_fields import ScopeList
-from strongroom_node.sdk.internal.previous_alias import PREVIOUS_ALIAS_KEY
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -27,9 +26,6 @@ VERBOSE_LOGGING_WARNING: Final = (
     "information may be present in OIDC responses."
 )
 
-_PREVIOUS_ALIAS_FORMAT: Final = 6  # an older node would give a disabled person a new entity under the new user claim
-_CALLBACK_MODE_FORMAT: Final = 4
-"""The storage format that `callback_mode` needs. An older node ignores the field, and drops it in a role update."""
 
 _LEEWAY_HELP: Final = "How long a token is valid {}; 0 for 150 seconds, negative for no leeway."
 _FIELDS: Final[dict[str, Field]] = {
@@ -82,25 +78,8 @@ def _describe_role(role: Role) -> dict[str, Any]:
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
-    if request.get("callback_mode") in {
-        CALLBACK_MODE_DIRECT,
-        CALLBACK_MODE_DEVICE,
-    } and not engine.view.is_format_readable(_CALLBACK_MODE_FORMAT):
-        raise BadRequest(engine.view.explain_format_wait("this callback_mode", _CALLBACK_MODE_FORMAT))
-
-    def build_role(before: Role | None, request: Request) -> Role:
-        role = update_role(before, request)
-        is_added = _maps_previous_alias(role) and not _maps_previous_alias(before)
-        if is_added and not engine.view.is_format_readable(_PREVIOUS_ALIAS_FORMAT):
-            raise BadRequest(engine.view.explain_format_wait(PREVIOUS_ALIAS_KEY, _PREVIOUS_ALIAS_FORMAT))
-        return role
-
-    role = await ROLES.update_from_request(engine, request, build_role)
+    role = await ROLES.update_from_request(engine, request, update_role)
     return Response(warnings=[VERBOSE_LOGGING_WARNING]) if role.verbose_oidc_logging else None
-
-
-def _maps_previous_alias(role: Role | None) -> bool:
-    return role is not None and PREVIOUS_ALIAS_KEY in (role.claim_mappings or {}).values()
 
 
 def update_role(before: Role | None, request: Request) -> Role:

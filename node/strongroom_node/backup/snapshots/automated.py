@@ -49,7 +49,6 @@ POLL_INTERVAL_SECONDS_MAX: Final = 60.0
 _SEAL_POLL_INTERVAL_SECONDS: Final = 5.0
 _HOLD_POLL_INTERVAL_SECONDS: Final = 1.0
 _STATUSES_IN_DOUBT_MAX: Final = 8
-_SERIES_FORMAT: Final = 5
 _ERROR_CHARACTERS_MAX: Final = 500
 _NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}")
 _TIMING_FIELDS: Final = frozenset({"interval", "retain", "archive_log", "archive_interval"})
@@ -169,9 +168,6 @@ class AutoSnapshots:
                 "name must consist of 1 to 128 letters, digits, dots, dashes and underscores, and not start with a dot"
             )
         tested = apply_changes(self.get_schedule(name) or SnapshotSchedule(), changes)
-        if tested.has_series and not self._schedules.is_format_readable(_SERIES_FORMAT):
-            feature = "archive_log" if tested.bucket is None else f"storage_type {tested.storage_type}"
-            raise BadRequest(self._schedules.explain_format_wait(feature, _SERIES_FORMAT))
         warnings = []
         if tested.bucket is None or not _TIMING_FIELDS.issuperset(changes):
             warnings = await self.destinations.check(tested)

@@ -60,7 +60,7 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
 
     @property
     def has_series(self) -> bool:
-        """Return whether the objects belong to a series, which needs storage format 5; see `layout.py`."""
+        """Return whether the objects belong to a series; see `layout.py`."""
         return self.bucket is not None or self.archive_log
 
     @property

@@ -53,9 +53,6 @@ NOT_APPROVED: Final = "request needs further approval"
 _EVENT_TEXT_BYTES_MAX: Final = 512
 """The size to which each free-text field of an event is truncated, so that all four fit into the event."""
 
-_REQUIRED_STORAGE_FORMAT: Final = 4
-"""The storage format that all nodes must support, because older nodes cannot unwrap a pending request."""
-
 
 @dataclass(slots=True)
 class ApprovalState:
@@ -134,11 +131,6 @@ class ApprovalStep:
         if declaration is not None and (declaration.where is Where.LOCAL or declaration.streams):
             raise PermissionDenied(
                 "permission denied: the request needs approval, which node-local and streaming paths do not support"
-            )
-        if not self.store.view.is_format_readable(_REQUIRED_STORAGE_FORMAT):
-            raise PermissionDenied(
-                "permission denied: "
-                + self.store.view.explain_format_wait("a request that needs approval", _REQUIRED_STORAGE_FORMAT)
             )
         if request.inline_entry is not None:  # the token of an inline login does not outlive the request
             raise BadRequest("a request with inline authentication cannot wait for approval; log in first")

@@ -1,8 +1,4 @@
-"""Builds the records that `stored_keys.py` reads, by calling the seals. Nothing here writes to the store.
-
-A store with one seal, whose recovery keys do not unseal, has the form that every release reads. Any other store needs
-`SEVERAL_KEYS_FORMAT`.
-"""
+"""Builds the records that `stored_keys.py` reads, by calling the seals. Nothing here writes to the store."""
 
 import asyncio
 import hmac
@@ -39,8 +35,6 @@ T = TypeVar("T")
 KeyRecords = dict[str, bytes | None]
 """Plain records by path; None deletes one."""
 
-SEVERAL_KEYS_FORMAT: Final = 5
-"""The storage format that added several seals and recovery unseal."""
 
 _AUTO_UNSEAL_SHARES: Final = ShareConfig(1, 1)
 

@@ -345,8 +345,6 @@ class Rekey:
         if body.recovery_unseal is None:
             public_key = key_store.stored.read_recovery_public_key(key_store.barrier.keys.root_key())
             return public_key is not None and public_key.can_unseal
-        if body.recovery_unseal:
-            key_store.require_format("recovery_unseal")
         return body.recovery_unseal
 
     async def _authenticate(self, shares: Sequence[bytes], threshold: int) -> None:

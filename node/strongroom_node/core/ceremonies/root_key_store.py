@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from strongroom_node.core.ceremonies import key_records, recovery_key, rewrap
-from strongroom_node.core.ceremonies.key_records import SEVERAL_KEYS_FORMAT, KeyRecords
+from strongroom_node.core.ceremonies.key_records import KeyRecords
 from strongroom_node.core.ceremonies.recovery_verifier import build_verifier, is_verifier_current
 from strongroom_node.core.ceremonies.stored_keys import (
     JOIN_KEY_PATH,
@@ -139,11 +139,6 @@ class RootKeyStore:
             require_initialized_seal(self.seal)
         self.check_seal_type()
 
-    def require_format(self, feature: str) -> None:
-        """Raise CeremonyRejected while a node could not read several seals. Other sites never get these records."""
-        if not self.barrier.cluster_supports_format(SEVERAL_KEYS_FORMAT):
-            raise CeremonyRejected(self.barrier.explain_format_wait(feature, SEVERAL_KEYS_FORMAT))
-
     def generate_key(self) -> bytes:
         """Generate a 32-byte key."""
         return self.entropy(KEY_BYTES)
@@ -188,8 +183,6 @@ class RootKeyStore:
         self, new_key: bytes, share_config: ShareConfig, *, can_unseal: bool = False
     ) -> KeyRecords:
         """Build the records that replace the recovery key. Raises SealError."""
-        if can_unseal:
-            self.require_format("recovery_unseal")
         only_seal = None if can_unseal or self.stored.is_multiseal else (await self._find_only_seal()).seal
         root_key = self.barrier.keys.root_key()
         return await key_records.build_recovery_records(
@@ -400,8 +393,6 @@ class RootKeyStore:
         members = self.select_wrapping_seals(seal, kept_copies)
         if not seal.stores_keys:
             return await key_records.build_shamir_records(root_key, combined_key, share_config)
-        if can_unseal:
-            self.require_format("recovery_unseal")
         copies = await key_records.call_all_seals(members, lambda member: key_records.wrap_copy(member, root_key))
         copies += kept_copies
         only_seal = members[0].seal if len(copies) == 1 else None
@@ -417,8 +408,6 @@ class RootKeyStore:
             raise CeremonyRejected("skip_seals must leave at least one configured auto-unseal seal")
         if len(members) + len(kept_copies) > COPIES_MAX:
             raise CeremonyRejected(f"a cluster can have at most {COPIES_MAX} seals")
-        if len(members) + len(kept_copies) > 1:
-            self.require_format("enable_multiseal")
         return members
 
     async def _find_only_seal(self) -> NamedSeal:

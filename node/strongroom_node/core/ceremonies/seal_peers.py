@@ -79,7 +79,7 @@ async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, pr
         except (ForwardRejected, ForwardOutcomeUnknown):
             response = ForwardedResponse({}, b"")
         if _RESULT_FIELD not in response.header:
-            return f"{name}: unreachable, sealed or of an older version"
+            return f"{name}: unreachable or sealed"
         reason = response.payload[:_REASON_BYTES_MAX].decode(errors="replace")
         return "" if response.header[_RESULT_FIELD] == _RESULT_OK else f"{name}: {reason}"
 

@@ -19,7 +19,7 @@ from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.errors import StorageError
 
 RETRY_INTERVAL_SECONDS: Final = 60.0
-"""How often a failed registration is retried. It may wait for space, or for the storage format of an upgrade."""
+"""How often a failed registration is retried. It may wait for space."""
 
 _log = structlog.get_logger("core")
 

@@ -22,7 +22,6 @@ RESERVED_NAMES: Final = frozenset({"cubbyhole", "identity", "plugin", "system", 
 VERSIONS_MAX: Final = 100
 """The maximum number of versions of one plugin, which are all stored in one record."""
 
-_REQUIRED_FORMAT: Final = 4
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
 _SEMVER_IDENTIFIERS_PATTERN: Final = r"[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*"
 _VERSION_PATTERN: Final = re.compile(
@@ -184,8 +183,6 @@ class ExternalCatalog:
         if not registration.versions:
             tx.delete(key)
             return
-        if not self._view.is_format_readable(_REQUIRED_FORMAT):
-            raise BadRequest(self._view.explain_format_wait("an external plugin", _REQUIRED_FORMAT))
         if name in RESERVED_NAMES:
             raise BadRequest(f'the type "{name}" cannot be replaced by a plugin')
         if len(registration.versions) > VERSIONS_MAX:

@@ -20,9 +20,9 @@ def has_index(scope: Scope) -> bool:
 
 
 async def build_index(scope: Scope) -> None:
-    """Index a namespace's existing tokens and leases, once the format allows it. It may be interrupted and repeated."""
+    """Index a namespace's existing tokens and leases. It may be interrupted and repeated."""
     view = scope.view("lease/")
-    if has_index(scope) or not view.is_format_readable(entity_index.REQUIRED_FORMAT):
+    if has_index(scope):
         return
     with view.transaction() as tx:
         tx.put(STATE_KEY, BUILDING)

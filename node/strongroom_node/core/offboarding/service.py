@@ -53,8 +53,7 @@ class OffboardingService:
         self._now = now
 
     def start(self, tx: Transaction, entity: Entity, excluded_namespace_ids: Collection[str] = ()) -> Entity:
-        """Disable an entity, invalidate its tokens and schedule the revocation of the rest. Raises BadRequest."""
-        offboarding.require_supported(self._identity.view)
+        """Disable an entity, invalidate its tokens and schedule the revocation of the rest."""
         now = self._now()
         self._schedule(tx, entity.id, Task(at=now + TASK_DELAY_SECONDS))
         return offboarding.begin(tx.for_view(self._identity.view), entity, now, excluded_namespace_ids)

@@ -106,8 +106,6 @@ FIELDS: Final[Mapping[str, Field]] = {
     "disable_escaping": Bool("Whether `password` is already percent-encoded for a PostgreSQL URL."),
 }
 
-MONGODB_FORMAT: Final = 4
-"""The storage format that a MongoDB connection requires. Older nodes lack the plugin, and could not revoke users."""
 
 PASSWORD_REPLACED_HINT: Final = "rotate-root has replaced the last provided password; provide a different one"
 
@@ -257,8 +255,6 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         return await _write_external(engine, request, before, version)
     reject_misspelled_restrictions(request.data, FIELDS)
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
-    if plugin_name == registry.MONGODB and not engine.view.is_format_readable(MONGODB_FORMAT):
-        raise BadRequest(engine.view.explain_format_wait(plugin_name, MONGODB_FORMAT))
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_percent_decode = update_connection(before, request), True
     require_tls_settings_to_apply(config)

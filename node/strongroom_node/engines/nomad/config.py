@@ -30,9 +30,6 @@ from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_
 from strongroom_node.sdk.internal.unused_certificates import reject_certificates_without_tls
 from strongroom_node.sdk.records import RecordCheck
 
-REQUIRED_STORAGE_FORMAT: Final = 4
-"""The format that all nodes must support. An older node lacks this engine, and could not revoke its leases."""
-
 NAME_BYTES_MAX: Final = 256
 """Nomad's limit for the name of a token."""
 NAME_BYTES_MIN: Final = 32
@@ -105,8 +102,6 @@ def _is_tls_valid(config: Config) -> bool:
 
 
 async def _write_config(engine: NomadEngine, request: Request) -> Response | None:
-    if not engine.view.is_format_readable(REQUIRED_STORAGE_FORMAT):
-        raise BadRequest(engine.view.explain_format_wait("the nomad engine", REQUIRED_STORAGE_FORMAT))
     before = ACCESS_CONFIG.get(engine.view)
     config = update_config(before, request)
     _require_tls_for_certificates(config)

@@ -32,7 +32,6 @@ from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints, de
 from strongroom_node.engines.pki.x509.signer import CASigner, is_slow_key
 from strongroom_node.engines.pki.x509.validity import ValidityLimits
 from strongroom_node.sdk.crypto.certificates import encode_pem
-from strongroom_node.sdk.crypto.mldsa import MLDSA_FORMAT
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.internal.caching_engine import CachingEngine
@@ -287,11 +286,6 @@ class PKIEngine(CachingEngine):
     def run(self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run a single function that uses a key, scheduled as in `run_steps`."""
         return self.run_steps(key, wrap_as_job(work, *args))
-
-    def check_all_nodes_support_key_type(self, key_type: str) -> None:
-        """Raise BadRequest if an older node of the cluster would misread a key, issuer or role of this key type."""
-        if key_type == "mldsa" and not self.view.is_format_readable(MLDSA_FORMAT):
-            raise BadRequest(self.view.explain_format_wait("the key type mldsa", MLDSA_FORMAT))
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""

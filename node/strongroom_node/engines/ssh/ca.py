@@ -73,7 +73,7 @@ async def create_stored_ca(engine: SSHEngine, request: Request) -> StoredCA:
 
 
 async def _build_ca_with_external_key(engine: SSHEngine, reference: str) -> StoredCA:
-    """Build the record of an issuer with an external key. External keys require storage format 4."""
+    """Build the record of an issuer with an external key."""
     public = await engine.system.external_keys.fetch_public_key(reference)
     is_curve_supported = not isinstance(public, ec.EllipticCurvePublicKey) or public.curve.name in keypair.CURVE_NAMES
     if not isinstance(public, keypair.PublicKey) or not is_curve_supported:

@@ -26,8 +26,6 @@ NO_DEFAULT: Final = "no default issuer currently configured"
 ISSUERS_MAX: Final = 100
 """Maximum issuers of a mount. Resolving a name reads them all, also for callers without a token."""
 
-_MULTIPLE_ISSUERS_FORMAT: Final = 4
-
 
 class StoredCA(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A stored issuer: the private key in PKCS#8, and the OpenSSH public key, verbatim if it was imported."""
@@ -166,9 +164,3 @@ def check_issuer_limit(tx: Transaction) -> None:
     """Raise BadRequest if the mount already has `ISSUERS_MAX` issuers."""
     if sum(1 for _ in iterate_issuers(tx)) >= ISSUERS_MAX:
         raise BadRequest(f"a mount can have at most {ISSUERS_MAX} issuers: delete an unused issuer first")
-
-
-def require_multi_issuer_support(view: StorageView) -> None:
-    """Raise BadRequest until all nodes support multiple issuers. An older node would sign with the default issuer."""
-    if not view.is_format_readable(_MULTIPLE_ISSUERS_FORMAT):
-        raise BadRequest(view.explain_format_wait("a second or named SSH issuer", _MULTIPLE_ISSUERS_FORMAT))

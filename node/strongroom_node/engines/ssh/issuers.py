@@ -26,7 +26,6 @@ from strongroom_node.engines.ssh.issuer_store import (
     put_default_issuer,
     put_issuer,
     require_issuer,
-    require_multi_issuer_support,
     require_same_external_key_ref,
 )
 from strongroom_node.sdk.errors import BadRequest
@@ -71,7 +70,6 @@ async def _warn_about_dangling_issuer_refs(engine: SSHEngine, response: Response
 
 async def import_issuer(engine: SSHEngine, request: Request) -> Response | None:
     """Generate or import an issuer. The first issuer of a mount becomes the default."""
-    require_multi_issuer_support(engine.view)
     stored = await create_stored_ca(engine, request)
     warnings = await list_external_key_warnings(engine, stored)
     with engine.view.transaction() as tx:
@@ -120,7 +118,6 @@ async def read_public_key_file(engine: SSHEngine, request: Request) -> Response 
 
 async def rename_issuer(engine: SSHEngine, request: Request) -> Response | None:
     """Set an issuer's name, or remove it if the request has none."""
-    require_multi_issuer_support(engine.view)
     name = request.get("issuer_name", "").strip()
     if request.has("issuer_name") and not name:
         raise BadRequest("expected non-empty issuer name")

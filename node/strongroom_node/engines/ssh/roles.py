@@ -15,7 +15,7 @@ from strongroom_node.engines.ssh.engine import (
     get_key_type,
     split_comma_list,
 )
-from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, require_multi_issuer_support
+from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Ignored, Int, KeyValue, Map, Text
@@ -103,8 +103,6 @@ def validate_otp_role(role: OTPRole) -> OTPRole:
 
 async def write_role(engine: SSHEngine, request: Request) -> Response | None:
     """Create or replace a role."""
-    if request.get("issuer_ref") not in {"", DEFAULT_REFERENCE}:
-        require_multi_issuer_support(engine.view)
     await ROLES.update_from_request(engine, request, _build_role)
     return None
 

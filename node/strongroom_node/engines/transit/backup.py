@@ -101,7 +101,6 @@ async def store_restored_key(
     """
     if not is_name(name):
         raise BadRequest(f"{_RESTORE_ERROR_PREFIX}the key name is missing or invalid")
-    engine.check_all_nodes_support_key_type(key.key_type)
     changes: dict[str, Any] = {"id": generate_key_id(), "restore_info": BackupInfo(engine.now(), key.latest_version)}
     restored_key: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:

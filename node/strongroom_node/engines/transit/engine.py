@@ -7,7 +7,6 @@ from strongroom_node.engines.transit.crypto.external import ExternalVersion, pin
 from strongroom_node.engines.transit.crypto.material import KeyVersion, VersionRecord
 from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
 from strongroom_node.engines.transit.record import Config, TransitKey
-from strongroom_node.sdk.crypto.mldsa import MLDSA_FORMAT
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
@@ -82,7 +81,6 @@ class TransitEngine(Engine):
 
         For an external key, only its reference and public key are recorded, with a locally generated HMAC key.
         """
-        self.check_all_nodes_support_key_type(key_type)
         if key_type.is_external:
             if not external_key_ref:
                 raise BadRequest(f"must provide external_key_ref for a key of type {key_type.name}")
@@ -92,11 +90,6 @@ class TransitEngine(Engine):
         if key_type.family is KeyFamily.RSA:
             return await self.system.run_long(versions.generate_key_material, key_type, key_size)
         return versions.generate_key_material(key_type, key_size)
-
-    def check_all_nodes_support_key_type(self, key_type: KeyType) -> None:
-        """Raise BadRequest if an older node of the cluster could not load a key of this type."""
-        if key_type.family in {KeyFamily.MLDSA, KeyFamily.EXTERNAL} and not self.view.is_format_readable(MLDSA_FORMAT):
-            raise BadRequest(self.view.explain_format_wait(f"a key of type {key_type.name}", MLDSA_FORMAT))
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""

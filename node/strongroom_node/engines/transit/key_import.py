@@ -53,7 +53,6 @@ async def _read_imported_version(engine: TransitEngine, request: Request, key_ty
     """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
     if key_type.is_external:
         raise BadRequest("unable to import keys to a policy of type external key")
-    engine.check_all_nodes_support_key_type(key_type)
     public_key_pem = request.get("public_key", "")
     if not request.has("ciphertext"):
         return parse_public_key(key_type, public_key_pem)

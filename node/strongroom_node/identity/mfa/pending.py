@@ -1,15 +1,12 @@
 """Logins that are waiting for MFA validation.
 
 They are stored, so that the validation request may reach another node or a new active node. The request ID proves
-the first factor, and storage keys are not encrypted, so a login is stored under the hash of its ID.
-
-Nodes before storage format 6 look a login up by the ID itself. While one of them may become active, a login is stored
-that way if its ID is useless without a passcode or a passkey. Any other login must be repeated after such a failover.
+the first factor, and storage keys are not encrypted, so a login is stored under the hash of its ID. Before storage
+format 6, it was stored under the ID itself.
 """
 
 import hashlib
 import math
-from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -32,15 +29,9 @@ PENDING_TTL_SECONDS: Final = 300.0
 _EXPIRED_DELETIONS_MAX: Final = 16
 """Number of expired logins that each new login deletes, so that no background cleanup is needed."""
 _MILLISECONDS_PER_SECOND: Final = 1000
-_HASHED_ID_FORMAT: Final = 6
 _GROUP_UPDATE: Final = "pending-group-update"
-"""The key of a login's `GroupUpdate` in `auth`.
-
-Releases up to 0.7.0 would ignore it, and so skip the MFA and the denials of the new groups. The same key therefore has
-an impossible index in `record_indexes`, for which such an active node makes the caller log in again.
-"""
 _METADATA_UPDATE: Final = "pending-metadata-update"
-"""The key of a login's `MetadataUpdate`, with the same guard: 0.8.0 would issue a token for the former metadata."""
+"""The keys of a login's updates in `auth`. Releases up to 0.9.0 also store them in `record_indexes`."""
 
 
 class DeferredUpdates(NamedTuple):
@@ -54,7 +45,7 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     """A pending login and its origin. It expires at `expire_time` (Unix seconds).
 
     `record_indexes` maps the key of each mount record that the login depends on to the index of its last change.
-    `auth` uses the field names of the first release, whose nodes may handle the validation during a rolling upgrade.
+    `auth` uses the field names of the first release.
     """
 
     auth: dict[str, Any]
@@ -103,7 +94,6 @@ class PendingLogins:
 
     def __init__(self, store: MFAStore) -> None:
         """Use the storage view and the clock of the MFA store."""
-        self._store = store
         self._view, self._now = store.view, store.now
 
     async def store(
@@ -116,24 +106,22 @@ class PendingLogins:
         address: str,
         record_indexes: dict[str, int],
         entity_generation: int = 0,
-        enforcements: Iterable[records.Enforcement] = (),
         group_update: GroupUpdate | None = None,
         metadata_update: MetadataUpdate | None = None,
     ) -> str:
-        """Store a login that must still satisfy `enforcements`, and return its ID."""
+        """Store a login that must still pass MFA, and return its ID."""
         request_id, now = random_uuid(), self._now()
-        is_hashed = self._view.is_format_readable(_HASHED_ID_FORMAT) or self._may_id_suffice(enforcements)
-        name = _hash_id(request_id) if is_hashed else request_id
+        name = _hash_id(request_id)
         auth = {
             **msgspec.structs.asdict(login.token),
             **{name: getattr(login, name) for name in _STORED_FIELDS},
             "token_type": login.token.type,
             "entity_id": entity_id,
         }
-        for key, update in ((_GROUP_UPDATE, group_update), (_METADATA_UPDATE, metadata_update)):
-            if update is not None:
-                auth[key] = update
-                record_indexes = {**record_indexes, key: -1}
+        if group_update is not None:
+            auth[_GROUP_UPDATE] = group_update
+        if metadata_update is not None:
+            auth[_METADATA_UPDATE] = metadata_update
         pending = PendingLogin(
             auth=auth,
             path=path,
@@ -152,16 +140,6 @@ class PendingLogins:
             tx.put(_build_expiry_key(name, pending), b"")
         await tx.commit()
         return request_id
-
-    def _may_id_suffice(self, enforcements: Iterable[records.Enforcement]) -> bool:
-        """Return whether the ID alone could enroll a factor, or prompt the user through an external service."""
-        method_ids = {method_id for enforcement in enforcements for method_id in enforcement.mfa_method_ids}
-        return any(
-            method.settings.enable_self_enrollment
-            if isinstance(method.settings, records.TOTPSettings)
-            else not isinstance(method.settings, records.WebAuthnSettings)
-            for method in filter(None, map(self._store.get_method, method_ids))
-        )
 
     def get(self, login_id: str) -> PendingLogin | None:
         """Return a pending login, or None if it is unknown or has expired."""

@@ -23,9 +23,6 @@ METHODS_MAX: Final = 1000
 _DELETE_BATCH_SIZE: Final = 5000
 """Number of secrets that one transaction deletes when their method is deleted."""
 
-_WEBAUTHN_FORMAT: Final = 5
-"""The storage format that introduced passkeys. An older node cannot decode such a method, so its logins would fail."""
-
 
 class MFAStore:
     """The stored methods, enforcements and secrets. `now` returns Unix seconds."""
@@ -94,8 +91,6 @@ class MFAStore:
         self, tx: Transaction, settings: WebAuthnSettings, existing: MFAMethod | None
     ) -> WebAuthnSettings:
         """Check new settings. An update keeps the stored key, so that it interrupts no login."""
-        if not self.view.is_format_readable(_WEBAUTHN_FORMAT):
-            raise BadRequest(self.view.explain_format_wait("an MFA method of type webauthn", _WEBAUTHN_FORMAT))
         if existing is not None and isinstance(existing.settings, WebAuthnSettings):
             if existing.settings.rp_id != settings.rp_id:
                 raise BadRequest("rp_id cannot be changed, because passkeys are bound to it; create another method")

@@ -7,7 +7,6 @@ and the value. The head is the key's leading directories, so that a listing read
 from hashlib import sha256
 from typing import Final
 
-from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.entry import KEY_BYTES_MAX
 from strongroom_storage.errors import KeyInvalid, KeyTooLong
 from strongroom_storage.transaction import Transaction
@@ -19,8 +18,6 @@ PLUGIN_KEY_BYTES_MAX: Final = 32_768
 _LONG_PREFIX: Final = ".long-keys/"
 _HEAD_BYTES_MAX: Final = 256
 """Leaves room for the prefixes of a namespace and a mount, and for the digest."""
-_LONG_KEYS_FORMAT: Final = 5
-"""The storage format that long keys need. An older node would not find them."""
 
 
 class PluginStorage:
@@ -39,13 +36,11 @@ class PluginStorage:
         return None if record is None else record.partition(b"\0")[2]
 
     def put(self, tx: Transaction, key: str, value: bytes) -> None:
-        """Write a value. Raises InputRefused, or BadRequest for a long key during an upgrade."""
+        """Write a value. Raises InputRefused."""
         if self._fits(key):
             tx.put(key, value)
-        elif self._view.is_format_readable(_LONG_KEYS_FORMAT):
-            tx.put(_locate(key), key.encode() + b"\0" + value)
         else:
-            raise BadRequest(self._view.explain_format_wait("a long storage key", _LONG_KEYS_FORMAT))
+            tx.put(_locate(key), key.encode() + b"\0" + value)
 
     def delete(self, tx: Transaction, key: str) -> None:
         """Delete a key, if it exists."""

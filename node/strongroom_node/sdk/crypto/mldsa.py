@@ -18,8 +18,6 @@ PUBLIC_KEY_CLASSES: Final[dict[int, type[MLDSAPublicKey]]] = {
     65: mldsa.MLDSA65PublicKey,
     87: mldsa.MLDSA87PublicKey,
 }
-MLDSA_FORMAT: Final = 4
-"""The first storage format whose nodes can load an ML-DSA key."""
 
 _SEED_AND_EXPANDED_KEY: Final = re.compile(
     rb"\x30\x82..(?P<header>\x02\x01\x00\x30\x0b\x06\x09\x60\x86\x48\x01\x65\x03\x04\x03[\x11-\x13])"

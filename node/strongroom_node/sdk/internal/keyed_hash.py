@@ -7,9 +7,6 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-KEYED_HASH_FORMAT: Final = 7
-"""The first storage format in which all nodes look for keyed hashes."""
-
 _SALT_BYTES: Final = 32
 _DIGEST_BYTES: Final = 16
 
@@ -20,8 +17,8 @@ class KeyedHash(NamedTuple):
     salt_path: str
 
     def ensure_salt(self, tx: Transaction) -> None:
-        """Create the salt, unless it exists or the storage format is too old."""
-        if tx.is_format_readable(KEYED_HASH_FORMAT) and tx.get(self.salt_path) is None:
+        """Create the salt, unless it exists."""
+        if tx.get(self.salt_path) is None:
             tx.put(self.salt_path, random_bytes(_SALT_BYTES))
 
     def compute(self, reader: StorageView | Transaction, text: str) -> str:

@@ -95,7 +95,6 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
             raise BadRequest("ca_cert must contain PEM-encoded certificates") from None
     # Validate first, because a rejected request must not enable event recording.
     _build_updated_webhook(CONFIGS.get(service.store.view, name), request)
-    # This fails until all nodes are upgraded, because older nodes do not record or send events.
     await event_log.start_recording()
     with service.store.view.transaction() as tx:
         before = CONFIGS.get(tx, name)

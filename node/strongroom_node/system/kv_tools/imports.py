@@ -70,11 +70,7 @@ async def read_supported_features(engine: "SystemEngine", _request: Request) -> 
             "auth_types": components.plugins.list_names("auth"),
             "secret_types": [*components.plugins.list_names("secret"), *LEGACY_TYPES],
             "default_policy": DEFAULT_TEXT,
-            # Listed only if all nodes run the same version, because an older node would grant access without enforcing
-            # a rule's control group or MFA methods, or a policy's expiry.
-            "enforced_policy_keys": ["control_group", "mfa_methods", "expiration"]
-            if engine.has_uniform_version()
-            else [],
+            "enforced_policy_keys": ["control_group", "mfa_methods", "expiration"],
             "fingerprint_key": components.tokens.derive_key(
                 _FINGERPRINT_KEY_PURPOSE + components.namespace.id.encode()
             ).hex(),

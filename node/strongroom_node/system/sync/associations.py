@@ -27,7 +27,6 @@ from strongroom_node.sync.records import Association, SyncStatus
 from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVLocation, load_caller
 from strongroom_node.system.self_service import deny_request
-from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.delivery import read_current_version
 from strongroom_node.system.sync.destinations import NAME_FIELD, require_destination, require_not_being_deleted
 from strongroom_node.system.sync.task import wait_for_sync_task
@@ -172,7 +171,6 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
     """
     components, store, destination_key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
     location = await _resolve_readable_secret(components, request)
-    require_upgraded_cluster(store)
     destination, mount = require_destination(store, destination_key), location.engine.mount
     secret_id = build_secret_id(mount.accessor, location.name)
     if store.get_association(destination_key, secret_id) is None:

@@ -16,7 +16,6 @@ from strongroom_node.sync.store import SyncStore
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-_STORAGE_FORMAT_MIN: Final = 3
 _FIELDS: Final = {
     "disabled": Bool("Pause sync in all namespaces. Changes stay queued.", default=False, ignores_null=True),
     "queue_capacity": Int(
@@ -29,12 +28,6 @@ _ACTIVATION_FLAG_FIELDS: Final = {
     "activated": StringList("Features in use."),
     "unactivated": StringList("Always empty."),
 }
-
-
-def require_upgraded_cluster(store: SyncStore) -> None:
-    """Raise BadRequest while an older node could become active: its KV writes would never be synced."""
-    if not store.view.is_format_readable(_STORAGE_FORMAT_MIN):
-        raise BadRequest(store.view.explain_format_wait("secret sync", _STORAGE_FORMAT_MIN))
 
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:

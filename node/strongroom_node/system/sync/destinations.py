@@ -23,7 +23,6 @@ from strongroom_node.sync.network import parse_networks
 from strongroom_node.sync.records import SECRET_PATH, Destination
 from strongroom_node.sync.store import SyncStore
 from strongroom_node.system.kv_tools.location import load_caller
-from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.task import compute_owner_tag, wait_for_sync_task
 from strongroom_storage.transaction import Transaction
 
@@ -193,7 +192,6 @@ async def write_destination(
     store, name = engine.components.sync, request.get("name")
     if not _NAME.fullmatch(name):
         raise BadRequest('a destination name must consist of letters, digits and "_", with "-" and "." allowed inside')
-    require_upgraded_cluster(store)
     destination_key = f"{destination_type.name}/{name}"
     before = require_destination(store, destination_key) if is_patch else store.get_destination(destination_key)
     after = _apply_fields(

@@ -94,7 +94,7 @@ class UsageQuery:
         if coverage.missing_nodes:
             self.warnings.append(
                 f"The latest requests of {coverage.missing_nodes} node(s) are missing: they are unreachable, sealed, "
-                "of an older version, or do not track usage."
+                "or do not track usage."
             )
 
     async def load(self, select: Callable[[CounterKey], bool]) -> dict[CounterKey, Total]:

@@ -2,10 +2,13 @@
 
 import asyncio
 import hmac
+from hashlib import blake2b
 
 import pytest
+from msgspec.structs import replace
 
 from strongroom_node.auth.approle import ENGINE, login
+from strongroom_node.auth.approle.engine import ROLES
 from strongroom_node.auth.approle.login import resolve_login_alias
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
@@ -171,11 +174,15 @@ async def test_whitespace_around_credentials_is_ignored_but_an_exact_match_is_pr
     assert resolve_login_alias(Request(Operation.UPDATE, "login", fields={"role_id": " web\n"})) == "web"
 
 
-async def test_new_role_hashes_secret_ids_as_vault_does_once_every_node_can_read_that(roles, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(roles.store.barrier, "is_format_readable", lambda number: number < 4)
-        await roles.role("old")
-        old_secret_id = await roles.secret_id("old")
+async def test_new_role_hashes_secret_ids_as_vault_does_and_an_old_role_keeps_blake2b(roles):
+    await roles.role("old")
+    old = roles.engine.get_role("old")
+    with roles.engine.view.transaction() as tx:
+        ROLES.put(tx, "old", old, replace(old, uses_hmac=False))
+    await tx.commit()
+    old_secret_id = await roles.secret_id("old")
+    old_digest = blake2b(old_secret_id.encode(), key=old.hash_key, digest_size=32).hexdigest()
+    assert roles.engine.view.list_page(f"secret-id/{old.secret_id_prefix}/") == [old_digest]
     await roles.role("old", token_ttl=60)
     assert not roles.engine.get_role("old").uses_hmac
     assert await roles.login("old", old_secret_id)

@@ -296,29 +296,16 @@ async def test_oidc_state_is_accepted_only_in_the_callback_mode_of_its_role(oidc
 
 
 @pytest.mark.parametrize("mode", ["direct", "device"])
-async def test_polling_mode_requires_a_client_nonce_and_storage_format_4(oidc_mount, monkeypatch, mode):
+async def test_polling_mode_requires_a_client_nonce(oidc_mount, mode):
     await write_role(oidc_mount, mode)
     with pytest.raises(BadRequest, match="missing client_nonce"):
         await oidc_mount.start_login(SERVER)
-    monkeypatch.setattr(oidc_mount.store.barrier, "is_format_readable", lambda number: number < 4)
-    with pytest.raises(BadRequest, match="requires storage format 4"):
-        await write_role(oidc_mount, mode)
-    await write_role(oidc_mount, "client")
 
 
 @pytest.mark.parametrize("fields", [{"callback_mode": "other"}, {"poll_interval": -1}, {"poll_interval": 600}])
 async def test_invalid_callback_setting_is_rejected(mount, fields):
     with pytest.raises(BadRequest, match=next(iter(fields))):
         await write_role(mount, "direct", **fields)
-
-
-async def test_adding_previous_alias_requires_storage_format_6(mount, monkeypatch):
-    await write_role(mount, "client", claim_mappings={"sub": "previous_alias"})
-    monkeypatch.setattr(mount.store.barrier, "is_format_readable", lambda number: number < 6)
-    await write_role(mount, "client", claim_mappings={"sub": "previous_alias"})
-    await write_role(mount, "client", claim_mappings={"sub": "other"})
-    with pytest.raises(BadRequest, match=r"requires storage format 6.*max_storage_format"):
-        await write_role(mount, "client", claim_mappings={"sub": "previous_alias"})
 
 
 @pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post"])

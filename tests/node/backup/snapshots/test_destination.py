@@ -221,13 +221,7 @@ async def test_immutable_bucket_and_fields_of_another_type_are_accepted_with_war
         await configure(node, autoload_enabled=True)
 
 
-async def test_bucket_and_archive_wait_for_the_storage_format_and_name_the_missing_library(node, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(type(node.store.barrier), "is_format_readable", lambda _barrier, number: number < 5)
-        for fields in (S3, LOCAL | {"archive_log": True}):
-            with pytest.raises(BadRequest, match="requires storage format 5"):
-                await node.request("update", CONFIG + "daily", **fields)
-        await node.request("update", CONFIG + "daily", **LOCAL)
+async def test_bucket_names_the_missing_library(node, monkeypatch):
     monkeypatch.setattr(opener, "open_bucket", address.open_bucket)
     monkeypatch.setattr(address, "find_spec", lambda _name: None)
     with pytest.raises(BadRequest, match=r"strongroom\[backup\]"):

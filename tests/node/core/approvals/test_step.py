@@ -279,15 +279,6 @@ async def test_approval_does_not_replace_sudo_and_cannot_be_used_for_sys_seal(te
         await team.send("alice", "update", "sys/seal")
 
 
-async def test_control_groups_are_rejected_until_all_nodes_support_their_storage_format(team, monkeypatch):
-    monkeypatch.setattr(team.node.core.store.barrier, "is_format_readable", lambda number: number < 4)
-    with pytest.raises(BadRequest, match="storage format 4"):
-        await team.policy("other", team.build_rule())
-    await team.policy("other", READ_ALL)
-    with pytest.raises(PermissionDenied, match="storage format 4"):
-        await team.send("alice")
-
-
 async def test_control_group_applies_to_every_spelling_of_a_case_insensitive_name(team):
     await team.root("sys/auth/userpass", type="userpass")
     broad_rule = 'path "auth/*" { capabilities = ["read"] }'

@@ -143,16 +143,6 @@ async def test_removing_a_lost_seal_restores_the_form_that_released_nodes_read(n
         await start_node(combine_seals(main))
 
 
-async def test_second_seal_and_recovery_unseal_wait_for_format_5(start_node, main, other):
-    node = await start_node(main.seal())
-    node.store.barrier.cluster_supports_format = lambda number: number < 5
-    with pytest.raises(BadRequest, match="enable_multiseal requires storage format 5"):
-        await run_seal_change(node, combine_seals(main, other))
-    with pytest.raises(BadRequest, match="recovery_unseal requires storage format 5"):
-        await run_rekey(node, "rekey-recovery-key", recovery_unseal=True)
-    assert read_stored(node).export().keys() == SINGLE_SEAL_PATHS
-
-
 async def test_seal_change_keeps_a_skipped_seal_that_only_a_standby_configures(node, start_node, main, other):
     node = await start_node(combine_seals(main))
     standby = add_standby(node, combine_seals(other))

@@ -45,13 +45,11 @@ async def test_offboarding_reads_no_token_of_other_people(people, monkeypatch):
     assert is_read == [True, False]
 
 
-async def test_index_is_not_used_while_it_is_incomplete_or_an_older_node_could_miss_it(people, monkeypatch):
+async def test_index_is_not_used_while_it_is_incomplete(people):
     scope = people.node.core.components.scope
     with scope.view("lease/").transaction() as tx:
         tx.put(search.STATE_KEY, search.BUILDING)
     await tx.commit()
-    monkeypatch.setattr(people.node.core.store.barrier, "is_format_readable", lambda number: number < 6)
-    await search.build_index(scope)
     assert not search.has_index(scope)
     await people.offboard(people.ann)
     assert not people.is_stored(people.ann.client_token)

@@ -5,7 +5,6 @@ from support.harness.namespaces import list_keys
 
 from strongroom_node.core.offboarding import service
 from strongroom_node.identity import offboarding
-from strongroom_node.sdk.errors import BadRequest
 
 
 async def offboard(people, auth):
@@ -219,13 +218,6 @@ async def test_corrupt_token_record_does_not_stop_the_revocation(people):
     await tx.commit()
     await offboard(people, people.ann)
     assert not people.is_stored(people.ann.client_token)
-
-
-async def test_offboarding_waits_for_older_nodes(people, monkeypatch):
-    monkeypatch.setattr(people.node.core.store.barrier, "is_format_readable", lambda number: number < 5)
-    with pytest.raises(BadRequest, match="until then, disable the entity"):
-        await people.start(people.ann)
-    assert await people.is_valid(people.ann.client_token)
 
 
 async def test_lost_offboarding_is_repeated_only_once(people):

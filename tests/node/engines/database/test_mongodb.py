@@ -17,7 +17,6 @@ from strongroom_node.engines.database.plugins.mongodb_url import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.response import WARNING_HEADER
-from strongroom_storage.view import StorageView
 
 CONNECTION = {
     "plugin_name": "mongodb-database-plugin",
@@ -174,11 +173,6 @@ async def test_missing_driver_is_reported_with_the_name_of_the_extra(node, monke
     monkeypatch.setattr(mongodb, "find_spec", lambda _name: None)
     error = await node.expect_error("update", "database/config/m", "root", CONNECTION | {"verify_connection": True})
     assert "strongroom[mongodb]" in str(error)
-
-
-async def test_connection_is_rejected_while_an_older_node_is_in_the_cluster(node, monkeypatch):
-    monkeypatch.setattr(StorageView, "is_format_readable", lambda _view, number: number <= 3)
-    assert "upgrade" in str(await node.expect_error("update", "database/config/mongo", "root", CONNECTION))
 
 
 def test_manual_names_the_oldest_server_that_the_driver_supports():

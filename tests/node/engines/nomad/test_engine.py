@@ -11,7 +11,6 @@ from support.servers.nomad import Nomad
 from support.suites.nomad_suite import REVOKE_ALL, NomadSuite, configure
 
 from strongroom_node.engines.nomad import credentials
-from strongroom_storage.view import StorageView
 
 
 @pytest.fixture(scope="module")
@@ -136,12 +135,6 @@ class TestFakeNomad(NomadSuite):
             ("role/app", {"policies": ""}, "policies cannot be empty"),
         ):
             assert message in str(await node.expect_error("update", f"nomad/{path}", "root", fields))
-
-    async def test_access_config_write_is_rejected_until_all_nodes_are_upgraded(self, node, fake, monkeypatch):
-        monkeypatch.setattr(StorageView, "is_format_readable", lambda _view, number: number <= 3)
-        error = await node.expect_error("update", "nomad/config/access", "root", {"address": fake.address})
-        assert "upgrade" in str(error)
-        assert fake.paths() == []
 
 
 @pytest.mark.parametrize(("bytes_max", "length"), [(0, 256), (-1, 256), (1, 32), (64, 64), (1000, 256)])

@@ -5,10 +5,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509 import ocsp
-from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, build_mount, open_memory
 
-from strongroom_node.engines.pki import ENGINE
 from strongroom_node.engines.pki.x509 import der
 from strongroom_node.engines.pki.x509.algorithms import MLDSA_OIDS
 from strongroom_node.sdk.crypto.certificates import encode_pem
@@ -89,26 +86,6 @@ async def test_role_rejects_invalid_key_bits_and_warns_about_key_usage(ca_mount)
     assert (await ca_mount.request("update", "roles/r", ROLE)).warnings == []
     (warning,) = (await ca_mount.request("update", "roles/r", {"key_type": "mldsa"})).warnings
     assert "key_usage=DigitalSignature" in warning
-
-
-async def test_mldsa_keys_issuers_and_roles_are_rejected_until_all_nodes_are_upgraded(pki, monkeypatch):
-    root = await pki.body("update", "root/generate/exported", ROOT)
-    clock = FakeClock()
-    store = await open_memory(clock)
-    mount = Mounted(store, ENGINE, build_mount("pki"), clock)
-    monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
-    for path, fields in (
-        ("root/generate/internal", ROOT),
-        ("intermediate/generate/internal", ROOT),
-        ("keys/generate/internal", ROOT),
-        ("keys/import", {"pem_bundle": root["private_key"]}),
-        ("issuers/import/bundle", {"pem_bundle": root["private_key"]}),
-        ("issuers/import/cert", {"pem_bundle": root["certificate"]}),
-        ("roles/r", ROLE),
-    ):
-        with pytest.raises(BadRequest, match="requires storage format 4"):
-            await mount.request("update", path, fields)
-    await store.close()
 
 
 def get_usages(certificate):

@@ -2,7 +2,6 @@
 
 import asyncio
 
-import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
@@ -116,19 +115,3 @@ async def test_only_the_first_line_of_an_imported_public_key_is_published(ssh):
     line = pair["public_key"] + " me@home\n"
     await add_issuer(ssh, "a", **pair | {"public_key": line + create_key_pair()["public_key"]})
     assert (await ssh.request("read", "issuer/a/public_key")).raw.body.decode() == line
-
-
-async def test_issuer_features_are_rejected_while_an_older_node_is_in_the_cluster(ssh, monkeypatch):
-    monkeypatch.setattr(ssh.store.barrier, "is_format_readable", lambda number: number < 4)
-    await ssh.request("update", "config/ca", GENERATED)
-    await ssh.request("update", "roles/r", {**ROLE, "issuer_ref": "default"})
-    for path, fields in {
-        "issuers/import": GENERATED,
-        "issuer/default": {"issuer_name": "old"},
-        "roles/r": {**ROLE, "issuer_ref": "next"},
-    }.items():
-        with pytest.raises(BadRequest, match="storage format 4"):
-            await ssh.request("update", path, fields)
-    assert await find_signer(ssh, "r") == ""
-    assert list(msgspec.msgpack.decode(ssh.view.get("authority"))) == ["private", "public"]
-    assert "issuer_ref" not in msgspec.msgpack.decode(ssh.view.get("role/r"))

@@ -5,7 +5,6 @@ import hashlib
 import json
 
 import pytest
-from cryptography.hazmat.primitives import serialization
 from support.harness.transit import b64
 
 from strongroom_node.engines.transit.exported import restore_exported_key
@@ -86,18 +85,3 @@ async def test_exported_seed_restores_the_key(transit):
     document = {"type": "mldsa-87", "versions": [{"created": 1, "key": seed, "hmac_key": b64(bytes(32))}]}
     await restore_exported_key(transit.engine, "copy", document, force=False)
     assert (await transit.get("keys/copy"))["keys"]["1"]["public_key"] == key["keys"]["1"]["public_key"]
-
-
-async def test_mldsa_keys_are_rejected_until_all_nodes_are_upgraded(transit, store, monkeypatch):
-    await transit.key(type="mldsa-44", **OPEN)
-    backup = (await transit.get("backup/k"))["backup"]
-    public = PRIVATE_KEY_CLASSES[44].generate().public_key()
-    pem = public.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
-    monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
-    for path, fields in (
-        ("keys/new", {"type": "mldsa-44"}),
-        ("keys/new/import", {"type": "mldsa-44", "public_key": pem}),
-        ("restore/new", {"backup": backup}),
-    ):
-        assert "requires storage format 4" in await transit.expect_error("update", path, **fields)
-    await transit.key("new", type="ed25519")

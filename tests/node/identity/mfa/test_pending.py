@@ -5,13 +5,11 @@ import asyncio
 import msgspec
 import pytest
 
-from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.pending import PENDING_TTL_SECONDS, PendingLogins
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token_fields import TokenParams
-from strongroom_storage.view import StorageView
 
 RECORDED = bytes.fromhex(
     "85a461757468de0019a8706f6c696369657392a161a162ac646973706c61795f6e616d65a86c6461702d616e6ea86d6574616461746181a8"
@@ -27,42 +25,35 @@ RECORDED = bytes.fromhex(
 """A pending login as commit 3d9ad31 stored it."""
 
 CONTEXT = {"path": "auth/ldap/login/ann", "accessor": "a", "address": "10.0.0.1", "record_indexes": {"config": 7}}
+OLD_ID = "3f2b8c1e-7a4d-4e9b-8c55-0d6f1a2b3c4d"
 
 
-@pytest.fixture
-def set_format(monkeypatch):
-    return lambda latest: monkeypatch.setattr(StorageView, "is_format_readable", lambda _view, number: number <= latest)
+async def put_old_login(mfa, clock, **fields):
+    record = msgspec.msgpack.decode(RECORDED) | {"ends": clock() + 1} | fields
+    with mfa.view.transaction() as tx:
+        tx.put(f"login/{OLD_ID}", msgspec.msgpack.encode(record))
+    await tx.commit()
 
 
-@pytest.mark.parametrize(
-    ("storage_format", "settings", "is_hashed"),
-    [
-        (6, records.TOTPSettings(issuer="i"), True),
-        (5, records.TOTPSettings(issuer="i", enable_self_enrollment=True), True),
-        (5, records.OktaSettings(org_name="shop", api_token="t"), True),
-        (5, records.TOTPSettings(issuer="i"), False),
-    ],
-)
-async def test_storage_keys_have_no_usable_id_unless_older_nodes_need_it_and_it_cannot_suffice(
-    mfa, set_format, storage_format, settings, is_hashed
-):
-    set_format(storage_format)
-    logins = PendingLogins(mfa)
-    enforcement = records.Enforcement(id="e", name="all", mfa_method_ids=(await mfa.put_method("", "m", settings),))
-    request_id = await logins.store(Login(records=()), "e", **CONTEXT, enforcements=[enforcement])
-    segments = {segment for key in mfa.view.walk() for segment in key.split("/")}
-    assert any(map(logins.get, segments)) != is_hashed
-    set_format(6)
-    assert await logins.consume(request_id) is not None
-    assert mfa.view.walk("login") == mfa.view.walk("due") == []
-
-
-async def test_login_that_is_stored_under_its_id_cannot_enroll(mfa, set_format):
-    set_format(5)
+async def test_storage_keys_have_no_usable_id(mfa):
     logins = PendingLogins(mfa)
     request_id = await logins.store(Login(records=()), "e", **CONTEXT)
+    assert logins.get(request_id) is not None
+    assert not any(logins.get(segment) for key in mfa.view.walk() for segment in key.split("/"))
+
+
+async def test_login_that_is_stored_under_its_id_is_valid_but_cannot_enroll(mfa, clock):
+    logins = PendingLogins(mfa)
+    await put_old_login(mfa, clock)
     with pytest.raises(BadRequest, match="log in again"):
-        await logins.add_new_secret(request_id, "method", TOTP(secret=b"s" * 20))
+        await logins.add_new_secret(OLD_ID, "method", TOTP(secret=b"s" * 20))
+    assert await logins.consume(OLD_ID) is not None
+    assert mfa.view.walk() == []
+
+
+async def test_updates_that_an_earlier_release_listed_as_records_are_not_taken_for_records(mfa, clock):
+    await put_old_login(mfa, clock, changes={"config": 7, "pending-group-update": -1, "pending-metadata-update": -1})
+    assert PendingLogins(mfa).get(OLD_ID).record_indexes == {"config": 7}
 
 
 async def test_pending_login_can_be_consumed_only_once(mfa):
@@ -83,24 +74,21 @@ async def test_pending_login_can_be_consumed_only_once(mfa):
     assert mfa.view.walk() == []
 
 
-async def test_stored_record_is_compatible_with_the_first_release(mfa, clock, set_format):
-    """During an upgrade, one node can start a login and a node of the other release complete it."""
-    set_format(1)
+async def test_stored_record_is_compatible_with_the_first_release(mfa, clock):
     logins = PendingLogins(mfa)
     token = TokenParams(policies=("a", "b"), ttl=60, num_uses=5, bound_cidrs=("10.0.0.0/8",), type="batch")
     login = Login(
         records=(), display_name="ldap-ann", metadata={"username": "ann"}, internal={"password": "p"}, token=token
     )
-    request_id = await logins.store(login, "e", **CONTEXT)
+    await logins.store(login, "e", **CONTEXT)
+    (name,) = mfa.view.list_page("login")
     recorded = msgspec.msgpack.decode(RECORDED)
-    stored = msgspec.msgpack.decode(mfa.view.get(f"login/{request_id}"))
+    stored = msgspec.msgpack.decode(mfa.view.get(f"login/{name}"))
     used = recorded["auth"].keys() & stored["auth"].keys()
     assert {name: stored["auth"][name] for name in used} == {name: recorded["auth"][name] for name in used}
     assert {"policies", "ttl", "token_type", "entity_id", "internal", "strictly_bind_ip"} < used
-    with mfa.view.transaction() as tx:
-        tx.put(f"login/{request_id}", msgspec.msgpack.encode({**recorded, "ends": clock() + 1}))
-    await tx.commit()
-    pending = logins.get(request_id)
+    await put_old_login(mfa, clock)
+    pending = logins.get(OLD_ID)
     assert (pending.entity_id, pending.login) == ("e", login)
 
 

@@ -6,7 +6,6 @@ import msgspec
 import pytest
 from support.harness.node import running_node
 
-from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.engines.kv.engine import VERSIONS
 from strongroom_node.ha.node_records import NodeRecord, NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
@@ -185,17 +184,12 @@ async def test_import_rejects_an_identity_id_that_the_parent_namespace_uses(node
 
 
 @pytest.mark.parametrize("prefix", ["", "a/"])
-async def test_sys_import_lists_enforced_policy_keys_only_while_all_nodes_run_the_same_version(node, prefix):
+async def test_sys_import_lists_enforced_policy_keys_also_during_an_upgrade(node, prefix):
     await node.request("update", "sys/namespaces/a")
     node_records = NodeRecordStore(node.core.components.barrier, node.now)
-    await node_records.store_record("first", NodeRecord(version=PRODUCT_VERSION))
-    for version, keys in (
-        ("1.21.0+strongroom.older", []),
-        ("", []),
-        (PRODUCT_VERSION, ["control_group", "mfa_methods", "expiration"]),
-    ):
-        await node_records.store_record("second", NodeRecord(version=version))
-        assert (await node.request("read", f"{prefix}sys/import")).data["enforced_policy_keys"] == keys
+    await node_records.store_record("other", NodeRecord(version="1.21.0+strongroom.older"))
+    response = await node.request("read", f"{prefix}sys/import")
+    assert response.data["enforced_policy_keys"] == ["control_group", "mfa_methods", "expiration"]
 
 
 async def test_namespace_cannot_access_the_mounts_or_the_fingerprint_key_of_its_parent(node):

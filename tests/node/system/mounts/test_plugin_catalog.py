@@ -79,15 +79,13 @@ async def test_registration_without_a_type_detects_it(node):
     assert (await node.request("read", f"{CATALOG}/shop")).data["sha256"] == ENTRY["sha256"]
 
 
-async def test_plugin_registration_needs_sudo_the_root_namespace_and_storage_format_4(node, monkeypatch):
+async def test_plugin_registration_needs_sudo_and_the_root_namespace(node):
     await node.policy("plain", 'path "sys/plugins/*" { capabilities = ["create", "update"] }')
     error = await node.expect_error("update", f"{CATALOG}/shop", await node.token("plain"), **ENTRY)
     assert isinstance(error, PermissionDenied)
     await node.request("update", "sys/namespaces/team")
     for operation in ("update", "delete"):
         assert isinstance(await node.expect_error(operation, f"team/{CATALOG}/shop", **ENTRY), RootNamespaceOnly)
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
-    assert "storage format 4" in str(await node.expect_error("update", f"{CATALOG}/shop", **ENTRY))
 
 
 async def test_mount_gets_the_latest_version_until_it_is_tuned_or_pinned(node):

@@ -3,14 +3,10 @@
 import asyncio
 
 import pytest
-from support.harness.due_work import revoke_all_due
 from support.harness.kv_tools import create_token, dump_folder, get, list_records, put
 
-from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, SystemUnreachable
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
-from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.tasks import TaskType
 
 WINDOW_SECONDS = 72 * 3600.0
 TRASH = "sys/trash/mounts"
@@ -119,33 +115,6 @@ async def test_trashed_mount_has_its_leases_revoked_immediately_and_its_tasks_de
     await disable(node, "pki")
     await node.request("delete", f"{TRASH}/pki")
     assert await node.core.components.secrets.run_task(mount.accessor, "rotate", "role") is None
-
-
-async def test_restored_mount_resumes_rotation_although_an_older_node_deleted_its_task(node, monkeypatch):
-    rotated = []
-
-    async def write_role(engine, _request):
-        with engine.view.transaction() as tx:
-            engine.system.schedule(tx, "rotate", "team/app", engine.system.now() + 20)
-        await tx.commit()
-
-    async def rotate(_engine, name):
-        rotated.append(name)
-
-    components, paths, tasks = node.core.components, (Path("role", update=write_role),), (TaskType("rotate", rotate),)
-    components.plugins.register(EngineType("rotating", "", create=Engine, paths=paths, tasks=tasks))
-    await node.request("update", "sys/mounts/db", type="rotating")
-    await node.request("update", "db/role")
-    with monkeypatch.context() as older_node:
-        older_node.setattr(components.barrier, "is_format_readable", lambda number: number < 3)
-        mount = await disable(node, "db")
-        older_node.setattr(components.mounts.trash, "contains", lambda _accessor: False)
-        node.time += 30
-        await revoke_all_due(components.expiration)
-    assert components.scope.view("lease/task/").walk() == []
-    await node.request("update", f"{TRASH}/db")
-    await revoke_all_due(components.expiration)
-    assert (rotated, components.scope.view(mount.storage_prefix).walk()) == (["team/app"], [])
 
 
 async def test_removed_secret_is_immediately_inaccessible_and_erased_after_the_retention_period(node):

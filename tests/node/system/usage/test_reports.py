@@ -248,16 +248,6 @@ async def test_stale_secrets_report_warns_if_reads_were_counted_without_their_pa
     assert "may have been read" in (await report(node, "stale")).warnings[-1]
 
 
-async def test_usage_history_starts_only_when_every_node_tracks_usage(node, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 3)
-        await write_secrets(node, "db")
-        response = await report(node, "stale")
-    assert response.data["counting_began"] is None
-    assert "not started on all nodes" in response.warnings[0]
-    assert (await report(node, "stale")).data["counting_began"]
-
-
 async def test_deleting_the_usage_counters_removes_all_data_and_restarts_the_history(node):
     await write_secrets(node, "db")
     await node.request("read", "secret/data/db")

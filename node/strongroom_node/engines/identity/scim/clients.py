@@ -19,8 +19,6 @@ from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
 
-_SCIM_FORMAT: Final = 5
-"""Older nodes would let administrators change managed objects, and would not revoke a deactivated user's tokens."""
 _NAME: Final = re.compile(r"\w([\w.-]{0,126}\w)?", re.ASCII)
 _RELEASE_BATCH_SIZE: Final = 50
 """Number of users or groups that one transaction of a client's deletion releases."""
@@ -53,8 +51,6 @@ async def list_clients(engine: IdentityEngine, request: Request) -> Response | N
 async def write_client(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a client, or change its settings. Only a creation returns a response body."""
     view = engine.store.view
-    if not view.is_format_readable(_SCIM_FORMAT):
-        raise BadRequest(view.explain_format_wait("SCIM", _SCIM_FORMAT))
     with view.transaction() as tx:  # sees the writes in flight, or this request could undo one without a check
         stored = scim.get_client(tx, request.fields["client_name"])
     await _authorize_settings(engine, request, stored or _build_client(engine, request))
@@ -66,7 +62,7 @@ async def write_client(engine: IdentityEngine, request: Request) -> Response | N
             raise BadRequest("the SCIM client is being deleted")
         if request.get("alias_mount_accessor", base.alias_mount_accessor) != base.alias_mount_accessor:
             raise BadRequest("alias_mount_accessor cannot be changed: the client's users have aliases on that mount")
-        client = _apply_settings(engine, request, base)
+        client = _apply_settings(request, base)
         _check_principal(tx, client)
         scim.put_client(tx, before, client)
         status.schedule_tasks(engine, tx)
@@ -77,16 +73,13 @@ async def write_client(engine: IdentityEngine, request: Request) -> Response | N
     return Response(data=_describe_client(client), warnings=[mismatch] if mismatch else [])
 
 
-def _apply_settings(engine: IdentityEngine, request: Request, base: SCIMClient) -> SCIMClient:
+def _apply_settings(request: Request, base: SCIMClient) -> SCIMClient:
     client = msgspec.structs.replace(
         base,
         alias_attribute=request.get("alias_attribute") or base.alias_attribute,
         rejects_unprovisioned_logins=request.get("reject_unprovisioned_logins", base.rejects_unprovisioned_logins),
         max_silence_seconds=int(request.get("max_silence", base.max_silence_seconds)),
     )
-    view = engine.store.view
-    if client != base and not view.is_format_readable(scim.LINK_FORMAT):
-        raise BadRequest(view.explain_format_wait("this setting of a SCIM client", scim.LINK_FORMAT))
     if not client.alias_mount_accessor and (
         client.rejects_unprovisioned_logins or client.alias_attribute != "userName"
     ):
@@ -95,7 +88,7 @@ def _apply_settings(engine: IdentityEngine, request: Request, base: SCIMClient) 
 
 
 async def _authorize_settings(engine: IdentityEngine, request: Request, base: SCIMClient) -> None:
-    client = _apply_settings(engine, request, base)
+    client = _apply_settings(request, base)
     if (client.principal, client.alias_attribute) != (base.principal, base.alias_attribute):
         await access.authorize_new_principal(engine, request, base)
     if client.rejects_unprovisioned_logins != base.rejects_unprovisioned_logins:

@@ -145,7 +145,7 @@ def put_group(engine: IdentityEngine, tx: Transaction, client: SCIMClient, group
         if holder is not None and holder.id != group.id:
             raise build_conflict(client, "displayName is already the name of another group")
         groups.put(tx, before, msgspec.structs.replace(group, name=change.name, updated=now))
-    if stored is not None and tx.is_format_readable(scim.LINK_FORMAT):
+    if stored is not None:
         current_name = get_claim_name(groups.get(tx, group.id) or group, resource)
         names = [name for name in (*stored.former_names, get_claim_name(group, stored)) if name != current_name]
         resource = msgspec.structs.replace(resource, former_names=tuple(names[-_FORMER_NAMES_MAX:]))

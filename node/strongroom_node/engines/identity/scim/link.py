@@ -33,8 +33,6 @@ _BATCH_SIZE: Final = 20
 async def link_resources(engine: IdentityEngine, request: Request) -> Response:
     """Return the plan, and apply it if the request has its ID."""
     view = engine.store.view
-    if not view.is_format_readable(scim.LINK_FORMAT):
-        raise BadRequest(view.explain_format_wait("linking to a SCIM client", scim.LINK_FORMAT))
     client = scim.get_client(view, request.fields["client_name"])
     if client is None or client.deletion:
         raise NotFound("no SCIM client has this name")

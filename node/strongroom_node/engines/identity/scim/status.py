@@ -295,10 +295,9 @@ async def read_status(engine: IdentityEngine, request: Request) -> Response | No
 
 def schedule_tasks(engine: IdentityEngine, tx: Transaction) -> None:
     """Schedule the check and the entity index. They repeat while the namespace has a client."""
-    if engine.store.view.is_format_readable(scim.LINK_FORMAT):  # an older node does not know the tasks
-        engine.system.schedule(tx, INDEX_TASK.name, _TASK_NAME, engine.system.now())
-        if engine.system.get_task(CHECK_TASK.name, _TASK_NAME) is None:
-            engine.system.schedule(tx, CHECK_TASK.name, _TASK_NAME, engine.system.now() + CHECK_INTERVAL_SECONDS)
+    engine.system.schedule(tx, INDEX_TASK.name, _TASK_NAME, engine.system.now())
+    if engine.system.get_task(CHECK_TASK.name, _TASK_NAME) is None:
+        engine.system.schedule(tx, CHECK_TASK.name, _TASK_NAME, engine.system.now() + CHECK_INTERVAL_SECONDS)
 
 
 async def schedule_missing_tasks(engine: IdentityEngine) -> None:

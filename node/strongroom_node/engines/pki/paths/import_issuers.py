@@ -102,10 +102,6 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     certificates, private_keys = await engine.system.run_long(parse_bundle, text)
     if private_keys and not with_keys:
         raise BadRequest("private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle")
-    for public_key in [certificate.public_key() for certificate in certificates] + [
-        key.public_key() for key in private_keys
-    ]:
-        engine.check_all_nodes_support_key_type(keypair.get_key_type(public_key))
     certificates_by_id = {random_uuid(): certificate for certificate in certificates}
     signature_checks = await precompute_chain_signatures(engine, certificates_by_id)
     with engine.view.transaction() as tx:

@@ -95,7 +95,6 @@ async def create_ca_key(engine: PKIEngine, request: Request, source: str) -> key
     if key_spec.type == "any":
         raise BadRequest("unknown key type any")
     engine.require_active()
-    engine.check_all_nodes_support_key_type(key_spec.type)
     return await generate_private_key(engine, key_spec)
 
 
@@ -151,7 +150,6 @@ async def import_key(engine: PKIEngine, request: Request) -> Response | None:
     if len(blocks) != 1:
         raise BadRequest(f"only a single key can be present within the pem_bundle for importing, not {len(blocks)}")
     private = await engine.system.run_blocking(keypair.parse_ca_key, blocks[0])
-    engine.check_all_nodes_support_key_type(keypair.get_key_type(private))
     return await _store_key(engine, request, private)
 
 

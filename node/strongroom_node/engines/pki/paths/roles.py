@@ -49,7 +49,6 @@ _DEFAULT_NOT_AFTER_BOUND: Final = "max-ttl-limited"
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Create or replace a role, or with PATCH update only the fields provided."""
-    engine.check_all_nodes_support_key_type(request.get("key_type"))
     role = await ROLES.update_from_request(engine, request, RECORD_CHECK.wrap_builder(_apply_request))
     response = Response(data=describe_role(role))
     _add_role_warnings(engine, role, response)

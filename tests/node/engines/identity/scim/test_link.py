@@ -183,11 +183,3 @@ async def test_login_under_a_new_name_before_its_provisioning_is_merged_after_a_
     assert (await okta.replace(path, userName="ann.kim")).status == 200
     await okta.replace(path, active=False)
     await assert_rejected(node, early)
-
-
-async def test_linking_and_the_newer_settings_wait_for_format_6(okta, node, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 6)
-    for request in (okta.link(), okta.configure(alias_attribute="externalId")):
-        with pytest.raises(BadRequest, match="format"):
-            await request
-    await okta.configure(alias_attribute="userName")

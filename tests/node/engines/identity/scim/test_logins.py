@@ -9,6 +9,7 @@ from support.harness.namespaces import create_namespaces, run_due_work
 from support.harness.problems import read_summaries
 
 from strongroom_node.core.offboarding.search import has_index
+from strongroom_node.namespaces.store import NamespaceStore
 from strongroom_node.sdk.errors import PermissionDenied
 
 DAY = 86400
@@ -135,7 +136,8 @@ async def test_expiring_token_and_silent_provider_are_problems(okta, node):
 async def test_clients_of_an_earlier_format_get_the_hourly_check_and_the_index(node, monkeypatch):
     await create_namespaces(node, "team")
     with monkeypatch.context() as patch:
-        patch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 6)
+        patch.setattr("strongroom_node.engines.identity.scim.status.schedule_tasks", lambda _engine, _tx: None)
+        patch.setattr(NamespaceStore, "needs_migration", False)
         for prefix in ("", "team/"):
             await register_provider(node, None, prefix=prefix)
     components = node.core.components
@@ -332,13 +334,3 @@ async def test_role_that_keeps_the_former_claim_prevents_neither_the_merge_nor_l
     await node.request("update", f"identity/entity/id/{stray_id}", disabled=True)
     with pytest.raises(PermissionDenied):
         await okta.log_in("sub", oid="oid")
-
-
-async def test_login_below_format_6_merges_nothing(okta, node, monkeypatch):
-    old_id = (await okta.log_in("sub")).entity_id
-    await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE)
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 6)
-    await okta.create_user("oid")
-    with pytest.raises(PermissionDenied):
-        await okta.log_in("sub", oid="oid")
-    assert node.core.components.identity.get_entity(old_id).id == old_id

@@ -243,14 +243,6 @@ async def test_former_principal_loses_access_and_the_new_one_keeps_the_resources
     assert await entra.find("Users", "userName pr") == [user_id]
 
 
-async def test_client_is_rejected_while_a_node_is_older(okta, node, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 5)
-    error = await node.expect_error(
-        "update", "identity/scim/client/new", access_grant_principal=await create(node, "entity")
-    )
-    assert "SCIM" in error.messages[0]
-
-
 @pytest.mark.parametrize("flag", ["unlink-resources", "delete-linked-resources"])
 async def test_client_with_resources_is_deleted_only_with_a_flag(okta, node, monkeypatch, flag):
     monkeypatch.setattr(clients, "_RELEASE_BATCH_SIZE", 2)

@@ -56,16 +56,6 @@ async def test_paths_of_one_method_type_reject_a_method_of_another(party, ann):
         await party.root("identity/mfa/method/totp/admin-destroy", method_id=party.method_id, entity_id=ann.entity_id)
 
 
-async def test_passkeys_wait_until_every_node_supports_them(node, party, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 5)
-    with pytest.raises(BadRequest, match="type webauthn requires storage format 5"):
-        await party.write_method("new")
-    group = 'control_group { require_passkey = true factor "a" { identity { group_names = ["a"] approvals = 1 } } }'
-    with pytest.raises(BadRequest, match="require_passkey requires storage format 5"):
-        await node.policy("p", rule("x", "read", extra=group))
-    await node.policy("p", rule("x", "read", extra=group.replace("true", "false")))
-
-
 async def test_denial_of_totp_administration_also_applies_to_passkeys(node, party, ann):
     await node.policy("broad", rule("identity/mfa/*", "update"))
     await node.policy("limits", rule("identity/mfa/method/totp/admin-*", "deny"))
