@@ -36,11 +36,7 @@ expires.
 """
 
 POSTPONED_RETRY_SECONDS: Final = 3600.0
-"""The delay after which a postponed lease becomes due again, whatever the state of its external system.
-
-This is needed because the active node may run Strongroom's first release during an upgrade, and that release does not
-know about postponed leases.
-"""
+"""The delay after which a postponed lease becomes due again, whatever the state of its external system."""
 
 OUTAGE_ERRORS: Final = (SystemUnreachable, ConnectionError, TimeoutError, ClusterOnHold)
 """The errors that mean that an external system is unreachable or unresponsive, or that the cluster is on hold.

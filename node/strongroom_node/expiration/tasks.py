@@ -1,8 +1,7 @@
 """Scheduled tasks of engines, such as password rotations. Like leases, they survive a failover.
 
 Below `lease/`: `task/<mount accessor>/<kind>/<name>` holds the task, and `when/<milliseconds, 16 hex digits>/<task
-key>` indexes it by time (see `clock_steps.py` for its value). Tasks do not use the lease expiry index `due/`, because a
-node that runs the first release would delete entries there that it does not recognize.
+key>` indexes it by time (see `clock_steps.py` for its value).
 """
 
 import math

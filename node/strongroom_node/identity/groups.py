@@ -286,8 +286,8 @@ def has_entity(sources: Iterable[RecordReader], entity_id: str) -> bool:
 def _estimate_group_count(tx: Transaction, entity_id: str) -> int:
     """Return an upper bound on an entity's direct groups. It is `GROUPS_MAX` only if the entity has reached the limit.
 
-    `change_members` stores the bound in the entity's marker. Every other membership change, also by an older node,
-    overwrites the marker without reading it, so a stored bound is never stale.
+    `change_members` stores the bound in the entity's marker. Every other membership change overwrites the marker
+    without reading it, so a stored bound is never stale.
     """
     marker = tx.get(keys.ENTITY_MEMBERSHIP_MARKER + entity_id)
     if marker is None:

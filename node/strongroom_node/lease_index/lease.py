@@ -33,8 +33,7 @@ def shorten_lease_id(lease_id: str) -> str:
     """Return the short form of a lease ID for use in other keys, for which the full ID may be too long.
 
     The short form is the ID's last segment. Earlier releases generated IDs that end in 24 random characters, and the
-    short form of such an ID is a hash. When a node that runs an earlier release revokes a lease with a new-style ID, it
-    does not remove the lease from the index of its token's leases. That index entry is deleted with the token.
+    short form of such an ID is a hash.
     """
     name = lease_id.rpartition("/")[2].partition(".")[0]  # without the suffix of a namespace
     if len(name) == _TIMESTAMP_LENGTH + _RANDOM_PART_LENGTH:
@@ -82,10 +81,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     error: str = ""
     is_irrevocable: bool = False
     intent: PendingCreation | None = msgspec.field(default=None, name="making")
-    """Set for an intent, which is not a lease yet and is revoked when it is due. None for a lease.
-
-    Strongroom's first release treats an intent as a lease that expires at its due time, and revokes it like any lease.
-    """
+    """Set for an intent, which is not a lease yet and is revoked when it is due. None for a lease."""
     system: str = ""
     """The name of the external system, such as a database, that holds the secret; empty if the mount has only one."""
     is_revocation_postponed: bool = msgspec.field(default=False, name="is_held")

@@ -101,11 +101,6 @@ class PathRule:
         return self.control_group is not None or bool(self.mfa_methods) or self.is_binding_denial
 
     @property
-    def requires_passkey_approval(self) -> bool:
-        """Return whether the rule's control group has `require_passkey`."""
-        return self.control_group is not None and any(factor.require_passkey for factor in self.control_group.factors)
-
-    @property
     def is_restriction(self) -> bool:
         """Return whether the rule also restricts what other policies grant: it denies, or has conditions."""
         return bool(self.capabilities & DENY) or self.has_conditions

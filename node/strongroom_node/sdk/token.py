@@ -51,8 +51,8 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     creators: tuple[tuple[str, str], ...] = ()
     """The namespace ID and entity ID of each other entity through whose tokens this one was created, earliest first.
 
-    They cannot approve its requests. Both IDs are empty for a root token without an entity. An older node drops this
-    field when it rewrites the record."""
+    They cannot approve its requests. Both IDs are empty for a root token without an entity.
+    """
     is_carried: bool = False
     """Whether the source of a takeover issued the token. `creation_time` cannot show that, because clocks differ."""
     entity_generation: int = 0

@@ -90,7 +90,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     def _get_display_policies(self) -> tuple[str, ...]:
         """Return `policies_as_given` if it still matches `policies`, or else `policies`.
 
-        The two can disagree because a node that runs the first release updates only `policies`.
+        The two can disagree in a record that the first release has updated, because it changed only `policies`.
         """
         display_policies = self.policies_as_given
         return display_policies if sanitize_policies(display_policies) == self.policies else self.policies

@@ -171,7 +171,7 @@ def _is_approval_service(authorizer: Authorizer, request: Request) -> bool:
 def _describe_data(components: Components, authorizer: Authorizer, pending: PendingRequest) -> dict[str, Any]:
     """Return the request's safe values, and the content of a KV secret if the caller may read that secret.
 
-    The stored data is filtered again, because an older node stores every field that is not marked as secret.
+    The stored data is filtered again, because earlier releases stored every field that is not marked as secret.
     """
     route = components.router.find(pending.path)
     if route is None:

@@ -45,6 +45,5 @@ def main(channel_descriptor: int, forwarding_descriptor: int, memory_descriptor:
 
 
 if __name__ == "__main__":
-    channel_fd, forwarding_fd, memory_fd, *version_arguments = sys.argv[1:]
-    # The first release passes no version.
-    main(int(channel_fd), int(forwarding_fd), int(memory_fd), "".join(version_arguments))
+    channel_fd, forwarding_fd, memory_fd, node_version = sys.argv[1:]
+    main(int(channel_fd), int(forwarding_fd), int(memory_fd), node_version)

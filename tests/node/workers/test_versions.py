@@ -7,13 +7,9 @@ import pytest
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("version_arguments", [(), ("0.0.1",)])
-def test_worker_exits_if_the_node_has_another_version(version_arguments: tuple[str, ...]) -> None:
-    """The first release passes no version.
-
-    The descriptors are invalid, so a worker that continued would fail differently.
-    """
-    command = (sys.executable, "-P", "-m", "strongroom_node.workers", "90", "91", "92", *version_arguments)
+def test_worker_exits_if_the_node_has_another_version() -> None:
+    """The descriptors are invalid, so a worker that continued would fail differently."""
+    command = (sys.executable, "-P", "-m", "strongroom_node.workers", "90", "91", "92", "0.0.1")
     process = subprocess.run(command, capture_output=True, text=True, timeout=50, check=False)
     assert process.returncode == 1
     assert "restart the node" in process.stderr

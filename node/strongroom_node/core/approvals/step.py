@@ -200,7 +200,7 @@ class ApprovalStep:
             if pending is None:
                 raise BadRequest(INVALID_TOKEN)
             self._require_approved(pending)
-            # An older node drops the creators when it rewrites the request or the token, so both are used.
+            # An earlier release may have dropped the creators of the request or of the token, so both are used.
             creators = (*pending.creators, *self.approvers.identify_creators(entry))
             factors = pending.factors if decision is None else list_factors(decision, entry)
             if not self.approvers.is_approved(msgspec.structs.replace(pending, creators=creators), factors):

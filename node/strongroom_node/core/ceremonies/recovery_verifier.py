@@ -1,8 +1,8 @@
 """Checks the recovery key without the seal, so that recovery keys still work while the KMS is unreachable. No I/O.
 
 The verifier is two HMAC-SHA256 tags under a key derived from the root key, so write access to the storage is not enough
-to forge one. The input of both tags includes the wrapped recovery key, because a node of an older version may
-replace that key without updating the verifier. The verifier is then detected as stale, so the old key is rejected.
+to forge one. The input of both tags includes the wrapped recovery key, because an earlier release may have
+replaced that key without updating the verifier. The verifier is then detected as stale, so the old key is rejected.
 """
 
 import hashlib

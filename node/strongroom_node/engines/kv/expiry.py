@@ -1,8 +1,8 @@
 """The index of the times at which versions expire through `delete_version_after`, and their `expire` events.
 
 A read compares a version's deletion time with the clock, so only subscribers depend on this index. Each secret has an
-entry for its next expiry: `expiry/<microseconds, 16 hex digits>-<secret ID>` holds its path. An older node does not
-maintain the index, so an entry may be stale, and is checked against the secret's record when it is due.
+entry for its next expiry: `expiry/<microseconds, 16 hex digits>-<secret ID>` holds its path. Earlier releases did
+not maintain the index, so an entry may be stale, and is checked against the secret's record when it is due.
 """
 
 import math

@@ -87,7 +87,7 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
 
     `id` is part of the storage prefix of its data. As in Vault, `oldest_version` is 0 until the number of versions
     first reaches the limit. `authors` stores each author once, because most secrets have few and each write rewrites
-    the entire record. An older node that rewrites the record drops the authors and all references to them.
+    the entire record.
 
     `deletion_periods` is recorded for undo. It is complete from the time `deletions_known_from` on.
     """

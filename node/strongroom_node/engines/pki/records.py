@@ -65,10 +65,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_
     serial_number_source: str = "json-csr"
     allow_backdating: bool = False
     unused_key_bits: int = 0
-    """The requested `key_bits` if the key type has no configurable size.
-
-    The value is not stored in `key_bits`, because nodes that run an older version would enforce it.
-    """
+    """The requested `key_bits` if the key type has no configurable size."""
     allow_not_after_beyond_max_ttl: bool = False
     """Whether an operator chose `not_after_bound=permit`. The API has no such field."""
 
