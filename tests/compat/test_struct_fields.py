@@ -198,7 +198,7 @@ async def test_field_is_rejected_under_the_previous_format_and_stored_under_its_
         for other_path, other_data in preparations:
             await node.request("update", other_path, **other_data)
         epoch = barrier.backend.epoch
-        with pytest.raises(BadRequest, match=f"requires storage format {field_format},"):
+        with pytest.raises(BadRequest, match=rf"requires storage format {field_format}\b"):
             await node.request("update", path, **data)
         assert barrier.backend.epoch == epoch, "the rejected request has changed the store"
         monkeypatch.setattr(barrier, "is_format_readable", lambda number: number <= field_format)
