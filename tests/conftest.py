@@ -23,7 +23,6 @@ from support.pytest_plugins import (
     loopback_only,
     parts,
     request_observer,
-    scopes,
     skips,
     stages,
     teardown_timeout,
@@ -67,7 +66,7 @@ urllib.request.install_opener(urllib.request.build_opener(urllib.request.ProxyHa
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    for plugin in (parts, skips, stages, scopes):
+    for plugin in (parts, skips, stages):
         pluginmanager.register(plugin)
     parser.addoption(
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"

@@ -48,21 +48,21 @@ jobs:
           cache: false
       - uses: dtolnay/rust-toolchain@stable
         if: github.event_name == 'schedule'
+      - name: Discard the committed results, so that every stage runs
+        if: github.event_name == 'schedule'
+        run: rm -rf .ci/results .ci/sweep
       - name: Restore the progress of the sweep
         if: matrix.command == 'sweep'
         uses: actions/cache/restore@v4
         with:
-          path: run/sweep
+          path: .ci/sweep
           key: sweep-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: sweep-
-      - name: Discard the committed results, so that every stage runs
-        if: matrix.command == 'release'
-        run: rm -rf .ci/results
       - name: Run the tests
         run: .ci/run ${{ matrix.command }} ${{ matrix.command == 'sweep' && '300' || '' }}
       - name: Save the progress of the sweep
         if: always() && matrix.command == 'sweep'
         uses: actions/cache/save@v4
         with:
-          path: run/sweep
+          path: .ci/sweep
           key: sweep-${{ github.run_id }}-${{ github.run_attempt }}

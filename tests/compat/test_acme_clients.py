@@ -26,7 +26,7 @@ from support.servers.server import clean_environment
 
 from strongroom_node.server.development import CA_FILE, CERTIFICATE_FILE, KEY_FILE, generate_certificates
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.slow, pytest.mark.sweep, pytest.mark.timeout(180)]
 
 CERTBOT = os.environ.get("STRONGROOM_CERTBOT") or shutil.which("certbot")
 CLIENTS = Path(os.environ.get("STRONGROOM_ACME_CLIENTS") or "/nowhere")

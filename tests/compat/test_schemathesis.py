@@ -137,6 +137,7 @@ def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None
 
 
 @pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.timeout(620)
 def test_deterministic_inputs_pass_the_schemathesis_checks(target: Server, tmp_path: Path) -> None:
     run(
@@ -152,6 +153,7 @@ def test_deterministic_inputs_pass_the_schemathesis_checks(target: Server, tmp_p
 
 
 @pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.timeout(FUZZ_SECONDS + 120)
 def test_random_inputs_pass_the_schemathesis_checks(target: Server, tmp_path: Path) -> None:
     run(

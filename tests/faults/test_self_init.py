@@ -139,7 +139,9 @@ def test_raft_nodes_wait_for_all_peers_before_they_initialize_a_cluster(cluster)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("storage", ["raft", "postgresql", "mysql"])
+@pytest.mark.parametrize(
+    "storage", ["raft", *(pytest.param(name, marks=pytest.mark.sweep) for name in ("postgresql", "mysql"))]
+)
 @pytest.mark.parametrize("step", STEPS)
 def test_nodes_form_exactly_one_cluster_if_the_initializing_node_is_killed(cluster, storage, step):
     bootstrap_node, *others = cluster

@@ -32,6 +32,7 @@ def test_changed_archive_gives_the_exact_state_or_an_error(data):
 
 
 @pytest.mark.slow
+@pytest.mark.sweep
 @settings(max_examples=3000, deadline=None)
 @given(INPUTS)
 def test_changed_archive_gives_the_exact_state_or_an_error_in_a_long_run(data):

@@ -12,6 +12,7 @@ PARTS = 8
 
 
 @pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("_part", range(PARTS))
 async def test_equivalent_forms_of_a_request_do_not_bypass_access_control(_part):

@@ -31,7 +31,7 @@ def test_generated_templates_render_the_same_files_as_vault_agent(server, vault)
     assert_generated_match(BINARY, vault, server, range(300), with_failures=False)
 
 
-@pytest.mark.reference
+@pytest.mark.sweep
 @pytest.mark.parametrize("case", [case for case in CASES if case.error], ids=lambda case: case.name)
 def test_failing_template_has_the_same_error_and_exit_code_as_in_vault_agent(server, vault, case):
     assert_same_error(BINARY, vault, server, case)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.suites.cloud_faults.scenarios import SCENARIOS
 
-pytestmark = [pytest.mark.interop, pytest.mark.reference]
+pytestmark = [pytest.mark.interop, pytest.mark.sweep]
 
 TIMEOUT_SECONDS = 1200
 """Both servers really wait between retries, for about five minutes in the longest scenario."""

@@ -13,7 +13,7 @@ from node.engines.database.test_root import *
 from node.engines.database.test_static_roles import *
 from support.servers.databases.postgres import Postgres, running_postgres
 
-pytestmark = pytest.mark.interop
+pytestmark = [pytest.mark.interop, pytest.mark.sweep]
 
 
 @pytest.fixture(scope="module", params=[13, 18], ids="postgresql-{}".format, autouse=True)

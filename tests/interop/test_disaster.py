@@ -224,7 +224,7 @@ def test_archived_writes_survive_the_loss_of_all_nodes_and_one_key(create_site):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lost_keys", ["one", "both"])
-@pytest.mark.parametrize("storage", ["raft", "postgresql"])
+@pytest.mark.parametrize("storage", ["raft", pytest.param("postgresql", marks=pytest.mark.sweep)])
 def test_disaster_loses_at_most_one_interval_and_a_second(create_site, storage, lost_keys):
     interval_seconds = 5  # the default
     site = create_site(storage, interval_seconds)

@@ -28,7 +28,7 @@ from node.storages.test_mysql import (
 )
 from support.servers.databases.mysql import MySQL, running_mysql
 
-pytestmark = pytest.mark.interop
+pytestmark = [pytest.mark.interop, pytest.mark.sweep]
 
 
 @pytest.fixture(scope="module", params=["mysql-8", "mysql"])

@@ -54,7 +54,7 @@ def strongroom():
         yield is_allowed
 
 
-@pytest.mark.reference
+@pytest.mark.sweep
 @pytest.mark.parametrize("target", [UNDECLARED, UNDECLARED_POLICIES, DECLARED_LIST, DECLARED_TEXT], ids=str)
 @settings(max_examples=300, deadline=None)
 @given(oracle.VALUES, oracle.CONSTRAINTS, oracle.PATTERNS)

@@ -20,7 +20,7 @@ from deploy.test_postgresql import test_server_runs_with_only_the_granted_privil
 from node.storages.test_database import test_three_nodes_on_one_database_replicate_back_up_and_fail_over  # noqa: F401
 from support.servers.databases.postgres import Postgres, running_postgres
 
-pytestmark = pytest.mark.interop
+pytestmark = [pytest.mark.interop, pytest.mark.sweep]
 
 
 @pytest.fixture(scope="module", params=[13, 18], ids="postgresql-{}".format)

@@ -95,7 +95,7 @@ def test_vaults_cli_shows_the_hold_of_a_tested_backup_and_ends_it(tmp_path, post
 
 @pytest.mark.parametrize(
     ("program", "status"),
-    [("strongroom", 403), *(pytest.param(name, 200, marks=pytest.mark.reference) for name in ("vault", "bao"))],
+    [("strongroom", 403), *(pytest.param(name, 200, marks=pytest.mark.sweep) for name in ("vault", "bao"))],
 )
 def test_only_vault_and_openbao_revive_a_revoked_token(tmp_path, program, status):
     binary = find_program("vault", "vault") if program == "vault" else BINARY.with_name(program)

@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 from drills.__main__ import DRILLS, parse_options
-from support.pytest_plugins.scopes import GATE_STAGES, SWEEP_STAGES
-from support.pytest_plugins.stages import ANY, RULES, STAGES, TESTS
+from support.pytest_plugins.stages import ANY, GATE_STAGES, RULES, STAGES, SWEEP, TESTS
 
 from build_release import require_release_run
 
@@ -48,7 +47,6 @@ def run_ci(directory, make, *stages, **variables):
     if not (directory / ".ci").exists():
         shutil.copytree(Path(__file__).parents[2] / ".ci", directory / ".ci")
         (directory / "apt-get").symlink_to(shutil.which("true"))  # so that no stage installs a program
-        (directory / "build_version.py").write_text('RELEASE = "1.0.0"\n')
         (directory / ".gitignore").write_text("/make\n/run\n")
         commit_all(directory)
     (directory / "make").write_text(make)
@@ -87,14 +85,14 @@ def test_violated_invariant_prevents_a_rerun(tmp_path):
 
 
 def test_summary_has_the_duration_of_a_failed_stage_and_the_total_cpu_time(tmp_path):
-    result = run_ci(tmp_path, FAKE_MAKE, "sim", "lint")
+    result = run_ci(tmp_path, FAKE_MAKE, "failover", "lint")
     assert result.returncode == 1
     assert re.sub(r"\d+", "N", result.stdout.partition("== summary\n")[2]).splitlines() == [
-        "== sim took N s, with N s of user and N s of system CPU time",
+        "== failover took N s, with N s of user and N s of system CPU time",
         "== lint took N s, with N s of user and N s of system CPU time",
         "== total CPU time: N s",
         "",
-        "== FAILED after N s: sim",
+        "== FAILED after N s: failover",
     ]
 
 
@@ -138,7 +136,8 @@ def test_every_test_belongs_to_one_of_the_three_commands(make_calls):
     assert (RULES[-1].matches, RULES[-1].paths) == (ANY, "")
     assert list_stages("") == sorted(GATE_STAGES)
     assert set(make_calls[""]) < set(make_calls["release"])
-    assert sorted({*list_stages("release", " --scope=release"), *SWEEP_STAGES}) == long_stages
+    release_stages = {rule.stage for rule in RULES if rule.matches is not SWEEP}
+    assert list_stages("release", " --scope=release") == sorted(release_stages - GATE_STAGES)
     assert list_stages("sweep", " --scope=sweep") == list_stages("long") == long_stages
     assert not list_stages("long", " --scope")
 
@@ -150,7 +149,7 @@ def test_release_runs_the_tests_and_promises_that_the_gate_omits(make_calls):
 
 
 def test_every_other_command_of_a_long_stage_belongs_to_the_release_or_the_sweep(make_calls):
-    calls = {re.sub(r" ?--seed \d+", "", call) for call in make_calls["release"] + make_calls["sweep"]}
+    calls = {*make_calls["release"], *make_calls["sweep"]}
     assert {call for call in make_calls["long"] if "--stage" not in call} <= calls
 
 
@@ -219,17 +218,40 @@ def test_stage_with_a_failed_test_counts_for_a_release_only_after_its_reruns(tmp
         assert run_ci(tmp_path, make, "missing").stdout == missing
 
 
+@pytest.mark.parametrize("target", ["full-packaged", "stage"])
+def test_stage_with_two_reruns_counts_for_a_release_only_if_both_pass(tmp_path, target):
+    selection = f'case "$*" in *run/ci/package-*) test "$1" = {target} || BROKEN= ;; *) exit 0 ;; esac'
+    make = FLAKY_MAKE.replace('test "$1" = stage || exit 0', selection).replace("interop-stage", "package-$1")
+    for _ in range(2):
+        result = run_ci(tmp_path, make, "release", "hosts", BROKEN="a.py::test_two")
+        assert result.stdout.endswith(f" s: rerun-package-{target}\n")
+
+
 def test_sweep_starts_with_the_named_stage_and_begins_again_when_all_has_run(tmp_path, make_calls):
     assert list_calls(tmp_path, "sweep", "0") == (0, [])
-    code, calls = list_calls(tmp_path, "sweep", "pki", script='test "$1" != full-pki')
-    assert (code, calls[0], len(calls)) == (1, "full-pki", len(make_calls["sweep"]))
+    code, calls = list_calls(tmp_path, "sweep", "toolchains", script='test "$1" != full-newest')
+    assert (code, calls[1:3], len(calls)) == (1, ["full-newest", "full-pki"], len(make_calls["sweep"]))
     assert len(list_calls(tmp_path, "sweep")[1]) == len(calls)
 
 
 def test_sweep_repeats_a_passed_stage_only_if_it_is_named(tmp_path):
     list_calls(tmp_path, "sweep", script='case "$*" in *overload*) kill -KILL 0 ;; esac')
     assert run_ci(tmp_path, FAKE_MAKE, "sweep", "0").stdout.endswith("continues with: overload\n")
-    assert list_calls(tmp_path, "sweep", "pki") == (0, ["full-pki", "drill ARGS=overload-workers overload-pools"])
+    code, calls = list_calls(tmp_path, "sweep", "faults")
+    assert (code, calls[1:]) == (0, ["drill ARGS=overload-workers overload-pools"])
+    assert "--stage=faults" in calls[0]
+
+
+def test_sweep_continues_in_a_clone_and_its_progress_does_not_outdate_a_release(tmp_path):
+    origin, clone = tmp_path / "origin", tmp_path / "clone"
+    origin.mkdir()
+    assert list_calls(origin, "release")[0] == 0
+    list_calls(origin, "sweep", script='case "$*" in *overload*) kill -KILL 0 ;; esac')
+    require_release_run(origin)
+    commit_all(origin)
+    subprocess.run(["git", "clone", origin, clone], capture_output=True, check=True)
+    require_release_run(clone)
+    assert list_calls(clone, "sweep") == (0, ["drill ARGS=overload-workers overload-pools"])
 
 
 def test_pass_on_an_edited_checkout_does_not_count_after_an_interruption(tmp_path):

@@ -6,25 +6,22 @@ import subprocess
 import sys
 
 import pytest
-from support.pytest_plugins.scopes import ROTATED_FILES, ROTATION
 from support.pytest_plugins.stages import TESTS
-from support.servers.released import RELEASE_COMMITS
 
 pytestmark = pytest.mark.integration
 
 CONFTEST = """
 from pathlib import Path
 import pytest
-from support.pytest_plugins import cpu_budget, scopes, stages
+from support.pytest_plugins import cpu_budget, stages
 from support.pytest_plugins.cost_record import CostRecorder
 
-scopes.TESTS = stages.TESTS = Path(__file__).parent / "tests"
+stages.TESTS = Path(__file__).parent / "tests"
 spent = []
 cpu_budget.measure_cpu_seconds = lambda: sum(spent)
 
 def pytest_addoption(parser, pluginmanager):
     pluginmanager.register(stages)
-    pluginmanager.register(scopes)
     parser.addoption("--record-costs", action="store_true")
     parser.addoption("--cpu-budget", type=float)
 
@@ -72,11 +69,6 @@ def test_failed(): assert False
 COSTLY = {"costly[raft]", "costly[mysql]"}
 GATE = {"unit", "cheap", "guarantee", "smoke", "table", "failed"}
 GATE_OPTIONS = ("--stage=unit", "--stage=integration")
-ROTATED_OUT = next(
-    name
-    for number, name in enumerate(ROTATED_FILES)
-    if name.startswith("deploy/test_") and (number - len(RELEASE_COMMITS)) % ROTATION
-)
 
 
 def run_suite(root, *options):
@@ -89,9 +81,9 @@ def run_suite(root, *options):
 
 @pytest.fixture
 def suite(tmp_path):
-    """Return a measured test file, of which this release would run no slow test."""
-    path = tmp_path / "tests" / ROTATED_OUT
-    path.parent.mkdir(parents=True)
+    """Return a measured test file."""
+    path = tmp_path / "tests/test_a.py"
+    path.parent.mkdir()
     path.write_text(SUITE)
     (tmp_path / "conftest.py").write_text(CONFTEST)
     run_suite(tmp_path, "--record-costs")
@@ -120,7 +112,7 @@ def test_renewal_keeps_the_costs_of_other_files_until_they_are_deleted(tmp_path,
         return re.findall(r"(?m)^tests/(\S+)", (tmp_path / "tests/costs.txt").read_text())
 
     (tmp_path / "tests/test_other.py").write_text(SUITE)
-    assert renew_other_file() == [ROTATED_OUT, "test_other.py"]
+    assert renew_other_file() == ["test_a.py", "test_other.py"]
     suite.unlink()
     assert renew_other_file() == ["test_other.py"]
 

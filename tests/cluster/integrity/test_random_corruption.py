@@ -139,7 +139,9 @@ class Trial:
         return "rejoined"
 
 
-@pytest.mark.parametrize("batch", [0, *(pytest.param(batch, marks=pytest.mark.slow) for batch in range(1, 20))])
+@pytest.mark.parametrize(
+    "batch", [0, *(pytest.param(batch, marks=[pytest.mark.slow, pytest.mark.sweep]) for batch in range(1, 20))]
+)
 async def test_no_read_is_wrong_and_each_node_returns_or_names_the_remedy(tmp_path, batch: int) -> None:
     cluster = Cluster(tmp_path)
     try:

@@ -31,7 +31,7 @@ def read_first_line(cluster, address):
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize("storage_name", ["raft", "postgresql"])
+@pytest.mark.parametrize("storage_name", ["raft", pytest.param("postgresql", marks=pytest.mark.sweep)])
 def test_first_line_names_the_former_leader_that_restarted_with_a_new_address(tmp_path, storage_name):
     with (
         running_storage(storage_name) as storage,

@@ -113,7 +113,7 @@ def wait_for_writes(cluster, writer):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("storage_name", ["raft", "postgresql"])
+@pytest.mark.parametrize("storage_name", ["raft", pytest.param("postgresql", marks=pytest.mark.sweep)])
 def test_no_write_is_lost_and_all_nodes_serve_after_each_got_a_new_address(tmp_path, storage_name):
     with (
         running_name_server(tmp_path) as name_server,

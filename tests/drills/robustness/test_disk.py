@@ -9,7 +9,7 @@ import pytest
 from drills.robustness.disk import Ext4Disk
 from support.harness.faults.tiny_disk import Unmountable
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.sweep]
 
 
 @pytest.fixture

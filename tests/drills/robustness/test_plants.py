@@ -57,6 +57,7 @@ def test_each_plant_is_tested_and_patches_names_that_exist():
 
 
 @pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("plant", EXPECTED)
 def test_planted_bug_is_found(tmp_path, plant):
@@ -64,6 +65,7 @@ def test_planted_bug_is_found(tmp_path, plant):
 
 
 @pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("plant", SHORT_RUN_PLANTS)
 def test_short_run_finds_a_bug_in_the_syncs_the_repair_or_the_read_index(tmp_path, plant):

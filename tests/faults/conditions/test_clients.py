@@ -32,7 +32,7 @@ Spool.__init__.__kwdefaults__.update(segment_bytes=32 << 10, bytes_max=256 << 10
 """
 
 
-@pytest.fixture(scope="module", params=["raft", "postgresql"])
+@pytest.fixture(scope="module", params=["raft", pytest.param("postgresql", marks=pytest.mark.sweep)])
 def site(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp(request.param)
     libraries = " ".join(str(compile_library(name, directory)) for name in ("clock", "disk"))

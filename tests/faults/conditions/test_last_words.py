@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 IGNORED = MACHINE_CODES | {"no_audit_device", "backup_missing"}
 
 
-@pytest.fixture(params=["raft", "postgresql"])
+@pytest.fixture(params=["raft", pytest.param("postgresql", marks=pytest.mark.sweep)])
 def cluster(request, tmp_path):
     with (
         running_storage(request.param) as storage,

@@ -25,7 +25,10 @@ from support.harness.faults.cpu_quota import starve_process_group
 from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment
 
-pytestmark = [pytest.mark.slow, pytest.mark.parametrize("storage", ["raft", "postgresql"])]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.parametrize("storage", ["raft", pytest.param("postgresql", marks=pytest.mark.sweep)]),
+]
 
 SERVED_SECONDS_MAX = 30
 NORMAL_SECONDS_MIN = 5

@@ -48,7 +48,7 @@ EXPECTED = {  # the health code, whether the active node hands over, and the cod
 HANDOVER_SECONDS = SETTLE_SECONDS + 3
 
 
-@pytest.fixture(scope="module", params=["raft", "postgresql"])
+@pytest.fixture(scope="module", params=["raft", pytest.param("postgresql", marks=pytest.mark.sweep)])
 def site(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp(request.param)
     options = {"binary": write_patched_command(directory, DETECTORS), "environment": PATIENT | {"VAULT_WORKERS": "0"}}

@@ -15,7 +15,7 @@ FIELDS = ["token_policies", "groups", "value", "unknown"]
 """The plugin declares the first two as lists, and the third as a string."""
 
 
-@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.reference)])
+@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.sweep)])
 def server(request, tmp_path_factory):
     with running_plugin_server(request.param, tmp_path_factory.mktemp(request.param)) as server:
         server.register("secret", "engine", build_plugin("secrets"))

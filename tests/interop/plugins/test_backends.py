@@ -19,7 +19,7 @@ MOUNT_CONFIG = {
 }
 
 
-@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.reference)])
+@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.sweep)])
 def server(request, tmp_path_factory):
     with running_plugin_server(request.param, tmp_path_factory.mktemp(request.param)) as server:
         server.write("sys/policies/password/only-a", policy=ONLY_A)

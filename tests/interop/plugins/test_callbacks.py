@@ -10,7 +10,7 @@ NO_ROTATION_MANAGER = "rotation manager capabilities not supported in Vault comm
 NO_WORKLOAD_IDENTITY = "plugin workload identity not supported in Vault community edition"
 
 
-@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.reference)])
+@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.sweep)])
 def server(request, tmp_path_factory):
     with running_plugin_server(request.param, tmp_path_factory.mktemp(request.param)) as server:
         server.write("sys/policies/password/only-a", policy='length = 8\nrule "charset" { charset = "a" }')

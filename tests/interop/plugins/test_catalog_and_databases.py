@@ -25,7 +25,7 @@ REDIS_PACKAGE = "github.com/hashicorp/vault-plugin-database-redis/cmd/vault-plug
 PEM = serialization.Encoding.PEM
 
 
-@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.reference)])
+@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.sweep)])
 def server(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("plugins")
     shutil.copy(build_plugin("database"), directory / "file")

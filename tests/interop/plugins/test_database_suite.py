@@ -14,7 +14,7 @@ from support.suites.database_suite import Database, DatabaseSuite
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 
-@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.reference)])
+@pytest.fixture(scope="module", params=["strongroom", pytest.param("vault", marks=pytest.mark.sweep)])
 def server(request, tmp_path_factory):
     with running_plugin_server(request.param, tmp_path_factory.mktemp(request.param)) as server:
         server.register("database", "file", build_plugin("database"))

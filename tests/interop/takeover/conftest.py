@@ -7,11 +7,15 @@ import pytest
 from support.takeover.estates import ESTATES, LEGACY_ESTATES, can_build, list_estates
 from support.takeover.servers import SOURCES, UPGRADED_SOURCE, Source, settle
 
+RELEASE_SOURCES = ("vault_raft", "openbao_raft", UPGRADED_SOURCE)
+"""Together, these can build every estate."""
+
 RUNS = [
     pytest.param(
         (source, successor),
         id=f"{source}-{successor}",
-        marks=[pytest.mark.slow] * (source != SOURCES[0]) + [pytest.mark.reference] * (successor == "reference"),
+        marks=[pytest.mark.slow] * (source != SOURCES[0])
+        + [pytest.mark.sweep] * (successor == "reference" or source not in RELEASE_SOURCES),
     )
     for source in (*SOURCES, UPGRADED_SOURCE)
     for successor in ("strongroom", "reference")

@@ -92,7 +92,7 @@ def vault_target(tmp_path_factory, offline_environment):
         yield Target("vault", cluster, cluster.leader())
 
 
-@pytest.fixture(params=["strongroom", pytest.param("vault", marks=pytest.mark.reference)])
+@pytest.fixture(params=["strongroom", pytest.param("vault", marks=pytest.mark.sweep)])
 def target(request):
     """Each server in turn. A test that fails against Vault is wrong."""
     return request.getfixturevalue(f"{request.param}_target")

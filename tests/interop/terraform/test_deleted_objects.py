@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from support.servers.terraform import NEED_VAULT_ENTERPRISE
 
-pytestmark = [pytest.mark.interop, pytest.mark.reference, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.interop, pytest.mark.sweep, pytest.mark.timeout(900)]
 
 CONFIGURATIONS = [
     path

@@ -150,7 +150,7 @@ def assert_import_restores_state(terraform, resources):
 
 
 IN_EVERY_CI_RUN = {"identity", "kv", "system"}
-"""Each configuration takes about six seconds of CPU time, so the stage `terraform` has the others."""
+"""Each configuration takes about six seconds of CPU time, so the stage `compatibility` has the others."""
 
 
 @pytest.mark.parametrize(

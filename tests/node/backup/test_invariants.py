@@ -34,12 +34,13 @@ async def test_invariants_hold_in_a_random_history(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("run", range(20))
+@pytest.mark.parametrize("run", [0, *(pytest.param(run, marks=pytest.mark.sweep) for run in range(1, 20))])
 async def test_invariants_hold_in_a_long_random_history(tmp_path, run):
     await run_backup_model(tmp_path, int(os.environ.get("STRONGROOM_SEED", "1")) * 100 + run, 30)
 
 
 @pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_random_histories_find_a_fault_that_is_put_back(tmp_path, monkeypatch, fault):

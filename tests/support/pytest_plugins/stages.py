@@ -1,6 +1,7 @@
 """A pytest plugin that assigns every test to one stage of `.ci/run`, and selects that stage's tests with `--stage`.
 
 The first rule that matches a test decides. The last rule matches all, so a new test cannot be forgotten.
+`--scope=sweep` selects only the tests that are marked `sweep`, and `--scope=release` all others.
 """
 
 from collections.abc import Callable
@@ -12,6 +13,7 @@ from support.pytest_plugins.cost_record import find_recorded_seconds
 from support.pytest_plugins.parts import is_main
 
 TESTS = Path(__file__).resolve().parents[2]
+GATE_STAGES = {"unit", "integration", "conformance", "interop", "ui", "site"}
 GATE_TEST_SECONDS_MAX = 0.4
 """An integration test with a higher recorded CPU time leaves the gate. This limit sets the gate's duration."""
 
@@ -53,8 +55,9 @@ def is_costly(item: pytest.Item) -> bool:
 ANY = select()
 FAST = select(unmarked="slow interop")
 SLOW = select("slow", "interop")
-FAST_INTEROP = select("interop", "slow reference")
-INTEROP = select("interop", "reference")
+FAST_INTEROP = select("interop", "slow")
+INTEROP = select("interop")
+SWEEP = select("sweep")
 
 RULES = (
     Rule("unit", lambda item: FAST(item) and is_main(item)),
@@ -66,7 +69,7 @@ RULES = (
         " node/test_anonymous_budget.py node/system/test_crowds.py node/system/test_pauses.py"
         " compat/test_agent_templates.py compat/test_bao_client.py compat/test_import.py compat/test_openssh.py"
         " compat/test_transit_peer.py cluster/integrity/test_replacement.py node/sites/test_real_nodes.py"
-        " packaging/test_ci_run.py portable",
+        " packaging/test_ci_run.py packaging/test_sweep.py portable",
     ),
     Rule(
         "extended",
@@ -108,25 +111,25 @@ RULES = (
     # The gate opens every page of the web UI, and tests its secrets and its isolation.
     Rule("ui", ANY, "ui/test_all_pages.py ui/test_origin.py ui/test_secrets.py ui/test_units.py"),
     Rule("site", SLOW, "node/manual"),
-    Rule("jobs", ANY, "jobs ui/jobs"),
-    Rule("pages", ANY, "ui"),
-    Rule("replays", ANY, "compat/test_conformance.py"),
-    Rule("install", SLOW, "packaging/test_install.py packaging/test_client_package.py packaging/test_plugins.py"),
+    Rule("pages", ANY, "ui jobs"),
+    Rule(
+        "compatibility",
+        ANY,
+        "compat/test_conformance.py interop/test_differences.py interop/handback interop/takeover interop/terraform"
+        " interop/plugins",
+    ),
     Rule("tutorials", SLOW, "examples packaging/test_tutorials.py packaging/test_task_pages.py"),
-    Rule("new_cluster", SLOW, "deploy/test_new_cluster.py deploy/test_upgrade.py deploy/test_incidents.py"),
-    Rule("package", SLOW, "deploy/test_package.py deploy/test_container.py"),
-    Rule("deploy", SLOW, "deploy"),
-    Rule("fuzz", SLOW, "fuzz compat/test_schemathesis.py"),
+    Rule(
+        "package",
+        SLOW,
+        "deploy/test_package.py deploy/test_container.py deploy/test_new_cluster.py deploy/test_upgrade.py"
+        " deploy/test_incidents.py",
+    ),
+    Rule("deploy", SLOW, "deploy packaging/test_install.py packaging/test_client_package.py packaging/test_plugins.py"),
     Rule("faults", SLOW, "faults"),
-    Rule("robustness", SLOW, "drills/robustness"),
-    Rule("robustness", select(name=lambda name: "fault_that_is_put_back" in name), "node/backup/test_invariants.py"),
-    Rule("acme", SLOW, "compat/test_acme_clients.py"),
-    Rule("differences", ANY, "interop/test_differences.py interop/handback"),
-    Rule("terraform", INTEROP, "interop/terraform"),
-    Rule("disaster", INTEROP, "interop/test_disaster.py"),
-    Rule("reference", select("reference"), "interop"),
-    Rule("takeover", INTEROP, "interop/takeover"),
-    Rule("plugins", INTEROP, "interop/plugins"),
+    # A release does not run pytest in these two stages, so they take only tests of the sweep.
+    Rule("robustness", SWEEP, "drills/robustness fuzz compat/test_schemathesis.py node/backup/test_invariants.py"),
+    Rule("toolchains", SWEEP, "compat/test_acme_clients.py"),
     Rule("programs", INTEROP),
     Rule("remaining", ANY),
 )
@@ -134,11 +137,18 @@ STAGES = tuple(dict.fromkeys(rule.stage for rule in RULES))
 
 
 def find_stage(item: pytest.Item) -> str:
-    return next(rule.stage for rule in RULES if rule.covers(item.path) and rule.matches(item))
+    """Return a test's stage. A release includes the gate, so a test of the sweep is never in a stage of the gate."""
+    rules = [rule for rule in RULES if rule.stage not in GATE_STAGES] if SWEEP(item) else RULES
+    return next(rule.stage for rule in rules if rule.covers(item.path) and rule.matches(item))
+
+
+def find_scope(item: pytest.Item) -> str:
+    return "sweep" if SWEEP(item) else "release"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--stage", action="append", choices=STAGES, help="select the tests of a stage of .ci/run")
+    parser.addoption("--scope", choices=("release", "sweep"), help="with --stage: select the tests of one command")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -154,6 +164,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         return
     selected, others = [], []
     for item in items:
-        (selected if find_stage(item) in config.option.stage else others).append(item)
+        is_selected = find_stage(item) in config.option.stage and config.option.scope in (None, find_scope(item))
+        (selected if is_selected else others).append(item)
     items[:] = selected
     config.hook.pytest_deselected(items=others)
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Accept a stage whose tests all belong to the other scope, or have passed before."""
+    if session.config.option.scope and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK

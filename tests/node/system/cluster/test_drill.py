@@ -103,7 +103,7 @@ class Stage:
             stop(process)
 
 
-@pytest.fixture(params=["raft", "postgresql", "mysql"])
+@pytest.fixture(params=["raft", *(pytest.param(name, marks=pytest.mark.sweep) for name in ("postgresql", "mysql"))])
 def stage(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Stage]:
     extra = "raw_storage_endpoint = true\nworkers = 0\n"
     if request.param == "raft":
