@@ -112,13 +112,12 @@ stage_toolchains() {
 
 # The stage `failover` has the other short Raft drills.
 stage_drills() {
-  in_release make drill ARGS="--short --except kill-leader partition upgrade upgrade-previous rollback"
-  in_release make drill ARGS="--storage postgresql --short kill-leader rollback-latest"
+  in_release make drill ARGS="--short --except kill-leader partition upgrade"
+  in_release make drill ARGS="--storage postgresql --short kill-leader upgrade upgrade-stopped"
   in_release make drill ARGS="--storage mysql kill-leader --times 2"
   in_release make drill ARGS="--storage postgresql --rest grow-fast"
   in_release make sim KIND=transactions ARGS="--seeds 30"
-  in_sweep make drill ARGS="--short upgrade-previous rollback"
-  in_sweep make drill ARGS="--storage postgresql --short --except kill-leader rollback-latest"
+  in_sweep make drill ARGS="--storage postgresql --short --except kill-leader upgrade upgrade-stopped"
   in_sweep make drill ARGS="--storage postgresql --rest --except grow-fast"
   in_sweep make drill ARGS=--rest
   in_sweep make sim ARGS="--seeds 3000"
