@@ -64,7 +64,10 @@ def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, d
         assert nodes.leader().request("PUT", "sys/audit/dead", device).status == 204
         assert first.get("nothing") is None
         see("StrongroomAuditBehind", seconds=180)
-        assert nodes.leader().request("DELETE", "sys/audit/dead").status == 204
+        assert nodes.leader().request("DELETE", "sys/audit/dead").status == 200
+        see("StrongroomAuditUndelivered")
+        for file in list(tmp_path.rglob("audit/undelivered/*")):
+            file.unlink()
         see()
 
         assert first.request("PUT", "sys/seal").status == 204
