@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from compat import promises
 from support.servers import debian
-from support.servers.released import FIRST, LATEST, RELEASE_COMMITS
+from support.servers.released import FIRST, RELEASE_COMMITS
 
 
 def test_missing_postgresql_is_an_error_only_in_ci(monkeypatch):
@@ -48,6 +48,7 @@ def postgresql_programs(): return "installed"
 def compare(before, after, where): return 0, 0
 def check(_command, folders): print("stored", *(folder.name for folder in folders)); return {status}
 """
+LATEST = [*RELEASE_COMMITS.values()][-1]
 WITH_INTERFACES = sorted([RELEASE_COMMITS["0.6.0"], LATEST])
 COMMITS = sorted([FIRST, *WITH_INTERFACES])
 

@@ -1,37 +1,41 @@
-"""A cluster under load follows the manual from 0.6.0 to the package, back and forward, and changes its root CA."""
+"""A cluster under load follows the manual from the previous release to the package, back and forward, and to a new CA."""
 
 import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.harness.manual import PROJECT, read_steps
+from support.harness.manual import PROJECT, Step, find_step, read_steps
 from support.harness.polling import wait_for
 from support.servers.hosts.example_site import NODES, PAGE, WORKSTATION, deploy_cluster, running_aws, upload_package
 from support.servers.hosts.load import Load
 from support.servers.hosts.network import running_network
 from support.servers.hosts.virtual_environment import boot_with_virtual_environment
-from support.servers.released import RELEASE_COMMITS
+from support.servers.released import PREVIOUS
+
+from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(3000)]
 
-COMMIT = RELEASE_COMMITS["0.6.0"]
 UPGRADE_PAGE = PAGE.with_name("upgrade.md")
-REFERENCE_PAGE = PROJECT / "docs/reference/upgrades.md"
-RELEASE_NOTES = PROJECT / "release-notes/0.7.0.md"
+RESTART = Step("strongroom operator roll -yes -- ssh root@{host} systemctl restart strongroom")
 WRITES_BETWEEN_STEPS = 20
 
 
 @pytest.fixture
 def hosts(tmp_path):
-    """Deploy 0.6.0 by its own manual. Provide the workstation, which then gets the new release, and the nodes."""
+    """Deploy the previous release with pip by its own manual. The workstation then gets the new release."""
     old_page = tmp_path / PAGE.name
-    old_page.write_bytes(subprocess.check_output(["git", "show", f"{COMMIT}:{PAGE.relative_to(PROJECT)}"], cwd=PROJECT))
+    old_page.write_bytes(
+        subprocess.check_output(["git", "show", f"{PREVIOUS}:{PAGE.relative_to(PROJECT)}"], cwd=PROJECT)
+    )
     with running_network() as network:
-        workstation = boot_with_virtual_environment(network, WORKSTATION, COMMIT, ["haproxy"])
-        nodes = [boot_with_virtual_environment(network, name, COMMIT) for name in NODES]
+        workstation = boot_with_virtual_environment(network, WORKSTATION, PREVIOUS, ["haproxy"])
+        nodes = [boot_with_virtual_environment(network, name, PREVIOUS) for name in NODES]
         with running_aws(workstation, nodes):
-            deploy_cluster(workstation, *read_steps(old_page)[1:4])
+            workstation.run("export PATH=/opt/strongroom/bin:$PATH")
+            generate, start, log_in = read_steps(old_page)[1:4]
+            deploy_cluster(workstation, generate.substitute({"-package strongroom_*_amd64.deb ": ""}), start, log_in)
             workstation.run("strongroom secrets enable -path=load kv; cp cluster/ca.pem client-ca.pem")
             upload_package(workstation, "/root/new")
             workstation.run("dpkg -i new/*.deb; export PATH=${PATH#/opt/strongroom/bin:}")
@@ -45,31 +49,27 @@ def test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_cli
     load = Load(workstation, workstation.path("/root/client-ca.pem"), workstation.run("strongroom print token").strip())
     forward, back = read_steps(PAGE.with_name("install.md"), "Switch from a virtual environment")
 
-    def follow(heading, page=UPGRADE_PAGE):
-        (step,) = read_steps(page, heading)
+    def follow(step):
         workstation.run_step(step)
         wait_for_writes(load)
 
     check_release(nodes, is_packaged=False)
     with load.running():
-        follow("Prepare")
-        (hold,) = read_steps(REFERENCE_PAGE, "Hold the storage format")
-        workstation.run_step(hold.substitute({"max_storage_format = 7": "max_storage_format = 6"}))
-        wait_for_writes(load)
+        follow(find_step(UPGRADE_PAGE, "snapshot save"))
         for switch in (forward, back, forward):
             pids = list_pids(nodes)
             with ThreadPoolExecutor() as pool:
                 for future in [pool.submit(node.run_step, switch) for node in nodes]:
                     future.result()
             assert list_pids(nodes) == pids
-            follow("From a virtual environment to the package", RELEASE_NOTES)
+            follow(RESTART)
             check_release(nodes, is_packaged=switch is forward)
-            assert read_storage_format(workstation) == 6
-        follow("Raise the storage format", REFERENCE_PAGE)
-        wait_for(lambda: read_storage_format(workstation) > 6)
+            assert read_storage_format(workstation) == PREVIOUS_FORMAT
+        follow(find_step(UPGRADE_PAGE, "finalize-upgrade"))
+        assert read_storage_format(workstation) == LATEST_FORMAT
 
         change_root_ca(workstation, nodes, load)
-        follow("With the package")  # also shows that the nodes start without the old root
+        follow(find_step(UPGRADE_PAGE, "dpkg -i"))  # also shows that the nodes start without the old root
         check_release(nodes, is_packaged=True)
 
     print(f"{len(load.acknowledged_keys)} writes; retried: {load.retries}")

@@ -21,7 +21,6 @@ from drills.links import partitions, slow_links
 from drills.overload import bursts
 from drills.overload.pools import overload_pools
 from drills.stage import Plan
-from support.servers.released import LATEST
 
 DRILLS = {
     "kill-leader": Plan(processes.kill_leader, 50, 3),
@@ -34,13 +33,9 @@ DRILLS = {
     "hang-leader": Plan(stalls.hang_leader, 2, 0, stalls.prepare),
     "step-down": Plan(processes.step_down, 20, 3),
     "rolling-restart": Plan(processes.rolling_restart, 5, 1),
-    "upgrade": Plan(upgrades.upgrade, 3, 1, upgrades.prepare),
-    "upgrade-previous": Plan(upgrades.upgrade, 3, 1, upgrades.prepare_previous),
-    "rollback": Plan(upgrades.rollback, 2, 1, upgrades.prepare_rollback),
-    "rollback-latest": Plan(
-        partial(upgrades.rollback, commit=LATEST), 2, 1, partial(upgrades.prepare_rollback, commit=LATEST)
-    ),
-    "upgrade-sites": Plan(upgrades.upgrade_sites, 1, 1, upgrades.prepare_previous),
+    "upgrade": Plan(upgrades.upgrade, 2, 1, upgrades.prepare_upgrade),
+    "upgrade-stopped": Plan(upgrades.upgrade_stopped_nodes, 1, 1, upgrades.prepare_stopped),
+    "upgrade-sites": Plan(upgrades.upgrade_sites, 1, 1, upgrades.prepare),
     "mixed-versions": Plan(upgrades.mixed_versions, 10, 0, upgrades.prepare),
     "change-members": Plan(members.change_members, 3, 1),
     "torn-log": Plan(disks.torn_log, 10, 1),

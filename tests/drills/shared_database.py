@@ -115,10 +115,10 @@ DATABASE_DRILLS = {
 }
 _ON_DATABASES = set(DATABASE_DRILLS) | {
     "kill-leader", "kill-follower", "kill-all", "pause-leader", "step-down", "rolling-restart", "crowd", "compare-and-set", "snapshot-restore",
-    "stall-loops", "hang-leader", "hang-disk", "slow-disk", "rollback", "rollback-latest", "switchover", "disaster",
+    "stall-loops", "hang-leader", "hang-disk", "slow-disk", "upgrade", "upgrade-stopped", "switchover", "disaster",
 }  # fmt: skip
 
 
 def list_possible_drills(database: str) -> set[str]:
-    """Return the drills for a database. Only PostgreSQL's connection string can name a second server."""
-    return _ON_DATABASES if database == "postgresql" else _ON_DATABASES - {"promote-standby"}
+    """Return the drills for a database. Only PostgreSQL's URL can name a second server, and 0.2.0 has no other."""
+    return _ON_DATABASES if database == "postgresql" else _ON_DATABASES - {"promote-standby", "upgrade-stopped"}

@@ -1,12 +1,12 @@
-"""The first release comes from the repository's history."""
+"""Earlier releases come from the repository's history."""
 
 import subprocess
 from pathlib import Path
 
 import pytest
-from support.servers.released import FIRST, ReleaseMissing, unpack
+from support.servers.released import FIRST, PREVIOUS, ReleaseMissing, unpack
 
-from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, PREVIOUS_RELEASE
 
 pytestmark = pytest.mark.integration
 
@@ -23,6 +23,14 @@ def test_first_release_runs_from_git_history_with_the_oldest_format(tmp_path: Pa
     output = subprocess.run(["sh", "-c", python], capture_output=True, text=True, check=True).stdout
     assert output == f"strongroom-raft/{OLDEST_FORMAT}\n"
     assert LATEST_FORMAT > OLDEST_FORMAT
+
+
+def test_previous_release_is_the_one_that_this_version_mixes_with(tmp_path: Path) -> None:
+    try:
+        command = unpack(tmp_path, PREVIOUS)
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    assert f"(strongroom {PREVIOUS_RELEASE})" in subprocess.check_output([command, "version"], text=True)
 
 
 def test_shallow_clone_error_suggests_git_fetch(tmp_path: Path) -> None:

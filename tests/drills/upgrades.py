@@ -1,35 +1,28 @@
-"""Upgrade drills: nodes of two versions in one cluster, and rollbacks with `max_storage_format`."""
+"""Upgrade drills: rolling upgrades and rollbacks with the previous release, and upgrades of stopped nodes."""
 
 import asyncio
 import json
-import os
 import re
-import signal
 import subprocess
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from drills.load import MOUNT, running_balanced_load
+from drills.load import MOUNT, running_balanced_load, running_load
 from drills.sites import NewSecretWriters, link_second_site
 from drills.stage import REST_SECONDS, Drill, Skipped
 from support.harness.clusters.cluster import Cluster, Node
-from support.servers.released import FIRST, PREVIOUS, STORAGE_FORMATS, ReleaseMissing, unpack
+from support.harness.clusters.upgrades import upgrade_stopped
+from support.servers.released import FIRST, PREVIOUS, RELEASE_COMMITS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
 
-import build_version
-from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS
+from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT, PREVIOUS_RELEASE
 
-PREVIOUS_FORMAT = STORAGE_FORMATS[PREVIOUS]
-LIMIT = f"max_storage_format = {PREVIOUS_FORMAT}\n"
-RAISE_SECONDS = 4 * ECHO_INTERVAL_SECONDS  # longer than a cluster without the limit takes to raise its format
 SCHEDULE = "sys/storage/raft/snapshot-auto/{}/daily"
 FALSE_ALARM = re.compile(r".*(?:corrupt\b|cannot be compared|checkpoint failed|Traceback).*")
 
 
-def prepare(drill: Drill, commit: str = FIRST) -> None:
+def prepare(drill: Drill, commit: str = PREVIOUS) -> None:
     """Start with a release on every node."""
     folder = drill.cluster.folder / "released"
     folder.mkdir()
@@ -39,24 +32,30 @@ def prepare(drill: Drill, commit: str = FIRST) -> None:
         raise Skipped(str(error)) from error
 
 
-def prepare_previous(drill: Drill) -> None:
-    """Start with the previous release on every node."""
-    prepare(drill, PREVIOUS)
+def prepare_stopped(drill: Drill) -> None:
+    """Start with the first release that has the drill's storage."""
+    prepare(drill, RELEASE_COMMITS["0.2.0"] if drill.database else FIRST)
 
 
-async def upgrade(drill: Drill) -> None:
-    """Upgrade all nodes but one under load, roll them back, then upgrade all. No request may fail."""
-    await _alternate(drill, lambda rounds: rounds < drill.times)
+async def upgrade_stopped_nodes(drill: Drill) -> None:
+    """Stop all nodes under load, and start them with this version. No acknowledged write may be lost."""
+    cluster = drill.cluster
+    async with running_load(cluster) as load:
+        await drill.time_first_write(load, time.monotonic())
+        await asyncio.sleep(REST_SECONDS)
+        began = time.monotonic()
+        await asyncio.to_thread(upgrade_stopped, cluster)
+        await drill.time_first_write(load, time.monotonic())
+        drill.report.add_durations("stop to acknowledged write", [time.monotonic() - began])
+        await asyncio.sleep(REST_SECONDS)
+    assert (await asyncio.to_thread(_read_status, cluster))["storage_format"]["current"] >= PREVIOUS_FORMAT
+    await asyncio.to_thread(cluster.verify_replicas)
+    drill.report.add_client_counts(load)
 
 
 async def mixed_versions(drill: Drill) -> None:
-    """Repeat the upgrade and rollback for `times` minutes."""
+    """Upgrade and roll back all nodes but one for `times` minutes, then upgrade all. No request may fail."""
     deadline = time.monotonic() + 60 * drill.times
-    await _alternate(drill, lambda _: time.monotonic() < deadline)
-
-
-async def _alternate(drill: Drill, should_continue: Callable[[int], bool]) -> None:
-    """Upgrade and roll back nodes while `should_continue(rounds)` is true, then upgrade all."""
     cluster, released = drill.cluster, drill.cluster.binary
     seconds = []
 
@@ -73,48 +72,42 @@ async def _alternate(drill: Drill, should_continue: Callable[[int], bool]) -> No
         drill.log(f"{node.name} {'upgraded' if is_upgrade else 'rolled back'}, {seconds[-1]:.1f} s")
 
     *first, last = cluster
-    rounds = 0
     async with running_balanced_load(cluster) as load:
-        while should_continue(rounds):
-            rounds += 1
+        while time.monotonic() < deadline:
             for is_upgrade in (True, False):
                 for node in first:
                     await restart(node, is_upgrade=is_upgrade)
         for node in (*first, last):
             await restart(node, is_upgrade=True)
-        await drill.wait(
-            lambda: cluster.format() == LATEST_FORMAT, "the cluster writes what only the new version reads"
-        )
+        await asyncio.to_thread(_finalize_upgrade, cluster)
         await asyncio.sleep(REST_SECONDS)
     drill.report.add_durations("restart", seconds)
     drill.report.add_client_counts(load)
 
 
-def prepare_rollback(drill: Drill, commit: str = PREVIOUS) -> None:
-    """Start with a release, and allow backups and audit files in the drill's directory."""
-    prepare(drill, commit)
+def prepare_upgrade(drill: Drill) -> None:
+    """Start with the previous release, and allow backups and audit files in the drill's directory."""
+    prepare(drill)
     folder = drill.cluster.folder
     (folder / "bucket").mkdir()
     drill.cluster.extra += f'snapshot_dirs = ["{folder}/bucket"]\naudit_file_dirs = ["{folder}"]\n'
     drill.cluster.extra += f'audit "file" "main" {{ options {{ file_path = "{folder}/audit.log" }} }}\n'
 
 
-async def rollback(drill: Drill, commit: str = PREVIOUS) -> None:
-    """Move all nodes forward, back and forward under load, then complete the upgrade. No request may fail.
+async def upgrade(drill: Drill) -> None:
+    """Move all nodes forward, back and forward under load, then finalize the upgrade. No request may fail.
 
     Each version must find the other's AppRole entities, and recover from the log archive that both have written.
     """
     cluster = drill.cluster
     await asyncio.to_thread(_configure, cluster)
     entities: dict[str, str] = {}
-    has_earlier_format = STORAGE_FORMATS[commit] < LATEST_FORMAT
     async with running_balanced_load(cluster) as load:
         for binary in [BINARY, cluster.binary] * drill.times + [BINARY]:
-            await _replace_version(drill, cluster, binary, limits_format=has_earlier_format)
+            await _replace_version(drill, cluster, binary)
             await asyncio.to_thread(_check_logins, cluster, entities)
             await asyncio.to_thread(_check_recovery, cluster)
-        if has_earlier_format:
-            await _complete_upgrade(drill, cluster)
+        await asyncio.to_thread(_finalize_upgrade, cluster)
         await asyncio.to_thread(_check_logins, cluster, entities)
     await asyncio.to_thread(cluster.verify_replicas)
     drill.report.add_client_counts(load)
@@ -131,7 +124,7 @@ async def upgrade_sites(drill: Drill) -> None:
                     await _replace_version(drill, site, binary)
                     await asyncio.to_thread(sites.wait_until_current, sites.east, sites.west)
             for site in (sites.west, sites.east):
-                await _complete_upgrade(drill, site)
+                await asyncio.to_thread(_finalize_upgrade, site)
         finally:
             await writers.stop()
     await asyncio.to_thread(sites.wait_until_current, sites.east, sites.west)
@@ -155,54 +148,28 @@ def _is_ready(cluster: Cluster, node: Node) -> bool:
     return is_serving and bool(nodes) and all(each["safe_to_stop"] for each in nodes)
 
 
-async def _replace_version(drill: Drill, cluster: Cluster, binary: Path, *, limits_format: bool = True) -> None:
+async def _replace_version(drill: Drill, cluster: Cluster, binary: Path) -> None:
     cluster.binary = binary
     for node in cluster:
         await asyncio.sleep(REST_SECONDS)
         assert await asyncio.to_thread(cluster.stop, node) == 0, node.log[-2000:]
-        if limits_format:
-            node.extra = node.extra.replace(LIMIT, "") + LIMIT
         await asyncio.to_thread(cluster.start, node)
         await asyncio.to_thread(cluster.wait, lambda node=node: _is_ready(cluster, node), f"{node.name} is ready")
         assert not (alarms := FALSE_ALARM.findall(node.log)), alarms
     drill.log("all nodes upgraded" if binary == BINARY else "all nodes rolled back")
+    status = await asyncio.to_thread(_read_status, cluster)
+    assert status["storage_format"]["current"] == PREVIOUS_FORMAT
     if binary == BINARY:
-        if limits_format or build_version.VERSION != build_version.RELEASE:  # a release does not list itself
-            assert (await asyncio.to_thread(_read_status, cluster))["storage_format"]["rollback_possible"]
-        if limits_format:
-            await _require_previous_format(cluster, len(cluster.nodes))
-    elif limits_format:
-        status = await asyncio.to_thread(_read_status, cluster)
-        assert status["storage_format"]["latest"] == PREVIOUS_FORMAT, "this version still runs"
+        assert status["storage_format"]["rollback_version"] == PREVIOUS_RELEASE
 
 
-async def _require_previous_format(cluster: Cluster, limit_count: int) -> None:
-    def is_limited() -> bool:
-        reasons = _read_status(cluster).get("storage_format", {}).get("waiting_for", ())
-        return sum(reason.startswith("max_storage_format on") for reason in reasons) == limit_count
-
-    await asyncio.sleep(RAISE_SECONDS)
-    await asyncio.to_thread(cluster.wait, is_limited, f"the format waits for {limit_count} nodes")
-
-
-async def _complete_upgrade(drill: Drill, cluster: Cluster) -> None:
-    """Remove the limit by reloads. The last standby that has it must hold the format alone."""
-    nodes = (await asyncio.to_thread(_read_status, cluster))["nodes"]
-    active = {each["api_address"] for each in nodes if each["active_node"]}
-    *others, last = sorted(cluster, key=lambda node: node.address not in active)
-    for node in others:
-        _remove_limit(node)
-    await _require_previous_format(cluster, 1)
-    _remove_limit(last)
-    await drill.wait(
-        lambda: _read_status(cluster).get("storage_format", {}).get("current") == LATEST_FORMAT, "the format is raised"
-    )
-
-
-def _remove_limit(node: Node) -> None:
-    file = node.folder / "server.hcl"
-    file.write_text(file.read_text().replace(LIMIT, ""))
-    os.kill(node.pid, signal.SIGHUP)
+def _finalize_upgrade(cluster: Cluster) -> None:
+    node = cluster.running()[0]
+    environment = clean_environment(node.folder, {"VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token})
+    command = [BINARY, "operator", "finalize-upgrade", "-yes"]
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert _read_status(cluster)["storage_format"]["current"] == LATEST_FORMAT
 
 
 def _configure(cluster: Cluster) -> None:

@@ -7,6 +7,7 @@ from contextlib import closing
 
 import pytest
 from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, NoResponse, running_cluster
+from support.harness.clusters.upgrades import upgrade_stopped
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.servers.released import unpack
 from support.servers.server import BINARY, clean_environment
@@ -38,10 +39,6 @@ def set_up(cluster, policy=CONTROLLED):
     return requester["client_token"], approver["client_token"]
 
 
-def wait_for_format(cluster):
-    cluster.wait(lambda: cluster.format() >= 4, "the storage format of control groups")
-
-
 def approve(node, response, approver):
     assert response.headers["X-Strongroom-Approval"] == "pending"
     pending = response.body["wrap_info"]
@@ -60,7 +57,6 @@ def unwrap(node, token):
 
 def test_concurrent_unwraps_and_a_killed_leader_run_each_write_at_most_once(tmp_path):
     with running_cluster(tmp_path, environment=PATIENT) as cluster:
-        wait_for_format(cluster)
         requester, approver = set_up(cluster)
         nodes, active = list(cluster), cluster.leader()
         for number in range(REQUESTS):
@@ -88,7 +84,6 @@ def test_concurrent_unwraps_and_a_killed_leader_run_each_write_at_most_once(tmp_
 
 def test_command_that_waits_for_approval_completes_after_a_failover(tmp_path):
     with running_cluster(tmp_path, environment=PATIENT) as cluster:
-        wait_for_format(cluster)
         requester, approver = set_up(cluster)
         active, standby = cluster.leader(), cluster.standbys()[0]
         cluster.root(active, "POST", "kv/data/x", {"data": {"k": "v"}})
@@ -108,7 +103,6 @@ def test_command_that_waits_for_approval_completes_after_a_failover(tmp_path):
 
 def test_workers_with_cached_acls_enforce_a_new_control_group(tmp_path):
     with running_cluster(tmp_path, count=2, seal=SHAMIR, binary=write_workers_only_command(tmp_path)) as cluster:
-        wait_for_format(cluster)
         requester, approver = set_up(cluster, OPEN)
         cluster.root(cluster.leader(), "POST", "kv/data/x", {"data": {"k": "v"}})
         cluster.wait(lambda: all(map(workers, cluster)), "every node has workers")
@@ -120,27 +114,14 @@ def test_workers_with_cached_acls_enforce_a_new_control_group(tmp_path):
             assert unwrap(node, token) == 400
 
 
-def test_control_group_stored_by_an_older_release_denies_during_the_upgrade_and_is_enforced_after_it(tmp_path):
+def test_control_group_stored_by_an_older_release_is_enforced_after_the_upgrade(tmp_path):
     (tmp_path / "released").mkdir()
     with closing(Cluster(tmp_path / "cluster", 3, binary=unpack(tmp_path / "released", "64e7ff1"))) as cluster:
         cluster.patience = 120
         cluster.bootstrap()
         requester, approver = set_up(cluster)
         cluster.root(cluster.leader(), "POST", "kv/data/x", {"data": {"k": "v"}})
-        cluster.binary = BINARY
-
-        def upgrade(node):
-            cluster.stop(node)
-            cluster.start(node)
-            cluster.unseal(node)
-            cluster.wait(lambda: cluster.health(node) in {200, 429}, f"{node.name} serves")
-
-        first, *others = cluster.standbys()
-        others.append(cluster.leader())
-        upgrade(first)
-        assert first.request("GET", "kv/data/x", None, requester).status == 403
-        for node in others:
-            upgrade(node)
-        wait_for_format(cluster)
+        upgrade_stopped(cluster)
+        first = cluster.standbys()[0]
         token = approve(first, first.request("GET", "kv/data/x", None, requester), approver)
         assert unwrap(first, token) == 200

@@ -11,6 +11,7 @@ from support.harness.clusters.cluster import PATIENT, STATIC_SEAL, Cluster
 from support.harness.clusters.database_cluster import DatabaseCluster, running_database
 from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.clusters.sites import running_sites
+from support.harness.clusters.upgrades import EACH_RELEASE, upgrade_stopped
 from support.samples.seal_sets import format_static_seals
 from support.servers import released
 from support.servers.server import BINARY, clean_environment
@@ -48,9 +49,9 @@ def run_operator(cluster, node, *arguments, status=0, stdin=""):
     return result.stdout + result.stderr if status else result.stdout
 
 
-def run_ceremony(cluster, command, *flags, node=None):
-    """Start a ceremony, by default on a standby, submit the cluster's one recovery key, and return the last output."""
-    node = node or cluster.standbys()[0]
+def run_ceremony(cluster, command, *flags):
+    """Start a ceremony on a standby, submit the cluster's one recovery key, and return the last output."""
+    node = cluster.standbys()[0]
     nonce = json.loads(run_operator(cluster, node, *command, "-init", "-format=json", *flags))["nonce"]
     return json.loads(
         run_operator(cluster, node, *command, "-format=json", f"-nonce={nonce}", "-", stdin=cluster.shares[0])
@@ -170,8 +171,8 @@ def test_any_one_seal_or_the_recovery_keys_unseal_each_storage(tmp_path, stack, 
     assert_serves_secret(cluster)
 
 
-@pytest.mark.parametrize("commit", released.RELEASE_COMMITS.values(), ids=released.RELEASE_COMMITS)
-def test_cluster_of_a_release_gains_a_second_seal_once_its_last_node_is_upgraded(tmp_path, stack, commit):
+@EACH_RELEASE
+def test_cluster_of_a_release_gains_a_second_seal_after_the_upgrade(tmp_path, stack, commit):
     (tmp_path / "release").mkdir()
     old_binary = released.unpack(tmp_path / "release", commit)
     cluster = stack.enter_context(closing(Cluster(tmp_path, binary=old_binary, environment=PATIENT)))
@@ -185,20 +186,20 @@ def test_cluster_of_a_release_gains_a_second_seal_once_its_last_node_is_upgraded
         assert_serves_secret(cluster)
 
     *upgraded, last = cluster
-    for node in upgraded:
-        restart(node, BINARY)
+    if commit == released.PREVIOUS:
+        for node in upgraded:
+            restart(node, BINARY)
+    else:
+        upgrade_stopped(cluster)
     cluster.activate(upgraded[0])
-    node = upgraded[0] if commit == released.FIRST else None  # 0.1.0's protocol forwards a ceremony without its token
-    run_ceremony(cluster, ["rekey"], node=node)
-    cluster.shares = run_ceremony(cluster, ["rekey", "-target=recovery"], "-n=1", "-t=1", node=node)["keys_base64"]
-    restart(last, old_binary)  # it reads the records that this version wrote
-    cluster.activate(upgraded[0])
+    run_ceremony(cluster, ["rekey"])
+    cluster.shares = run_ceremony(cluster, ["rekey", "-target=recovery"], "-n=1", "-t=1")["keys_base64"]
+    if commit == released.PREVIOUS:
+        restart(last, old_binary)  # it reads the records that this version wrote
+        cluster.activate(upgraded[0])
     cluster.seal = format_static_seals("main", "other")
     reload_all(cluster, upgraded)
-    if commit in map(released.RELEASE_COMMITS.get, ("0.1.0", "0.2.0", "0.3.0", "0.4.0")):
-        assert "requires storage format 5" in run_operator(cluster, cluster.leader(), "change-seal", "-init", status=2)
     restart(last, BINARY)
-    cluster.wait(lambda: cluster.format() >= 5, "format 5")
     run_ceremony(cluster, ["change-seal"])
     assert all("changed=seals,enable_multiseal" in node.log for node in upgraded)
     cluster.seal = format_static_seals("other")

@@ -12,11 +12,8 @@ from support.harness.clusters.sites import running_sites
 from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
 
-from strongroom_cluster.formats import LATEST_FORMAT
-
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
-LAST_BUILD_OF_FORMAT_4 = "8bc5182"
 HEALTHY_STATUSES = {200, 429, 472}
 
 
@@ -48,12 +45,11 @@ def verify_audit_log(site, audit_log):
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-@pytest.mark.parametrize("commit", [LAST_BUILD_OF_FORMAT_4, PREVIOUS])
 @pytest.mark.parametrize("order", [("west", "east"), ("east", "west")], ids=["secondary-first", "primary-first"])
-async def test_upgrade_of_two_sites_under_load_loses_nothing(tmp_path, monkeypatch, order, commit):
+async def test_upgrade_of_two_sites_under_load_loses_nothing(tmp_path, monkeypatch, order):
     monkeypatch.setattr(load, "PAUSE_SECONDS", 0.1)  # about 120 requests a second
     try:
-        binary = unpack(tmp_path, commit)
+        binary = unpack(tmp_path, PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(str(error))
     clusters = {name: Cluster(tmp_path / name, binary=binary, environment=PATIENT) for name in order}
@@ -67,7 +63,6 @@ async def test_upgrade_of_two_sites_under_load_loses_nothing(tmp_path, monkeypat
             try:
                 for name in order:
                     await asyncio.to_thread(upgrade_site, sites, clusters[name])
-                await asyncio.to_thread(east.wait, lambda: east.format() == LATEST_FORMAT, "the format is raised")
             finally:
                 await writers.stop()
         verify_audit_log(east, audit_log)

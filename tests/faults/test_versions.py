@@ -1,7 +1,6 @@
-"""Joining, statuses and snapshot restore in a cluster with nodes of an earlier release and of this version."""
+"""Joining, statuses and snapshot restore in a cluster with nodes of the previous release and of this version."""
 
 import http.client
-import re
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -11,21 +10,19 @@ import pytest
 from cryptography import x509
 from support.harness.clusters.cluster import PATIENT, Cluster, Node, running_cluster
 from support.harness.clusters.database_cluster import running_storage
-from support.harness.clusters.sites import running_sites
-from support.servers.released import FIRST, PREVIOUS, RELEASE_COMMITS, STORAGE_FORMATS, ReleaseMissing, unpack
+from support.servers.released import FIRST, PREVIOUS, RELEASE_COMMITS, ReleaseMissing, unpack
 from support.servers.server import BINARY, ServerDidNotStart
 
-from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.formats import PREVIOUS_FORMAT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 STEADY_SECONDS = 15  # longer than a status takes to expire, or a node to count as slow
-EXTERNAL_CA = {"type": "pki-external-ca"}
 
 
-@pytest.fixture(params=[FIRST, PREVIOUS])
-def commit(request: pytest.FixtureRequest) -> str:
-    return request.param
+@pytest.fixture
+def commit() -> str:
+    return PREVIOUS
 
 
 @pytest.fixture
@@ -88,13 +85,16 @@ def assert_restore_works(cluster: Cluster) -> None:
         assert all(cluster.root(other, "GET", f"kv/{node.name}").data == {"v": node.name} for other in cluster)
 
 
-def test_mixed_version_cluster_restores_snapshots_and_rejects_old_nodes_after_the_upgrade(
+def test_mixed_version_cluster_restores_snapshots_under_an_old_leader(cluster: Cluster) -> None:
+    join(cluster, BINARY)
+    assert_restore_works(cluster)
+
+
+@pytest.mark.parametrize("commit", [FIRST, RELEASE_COMMITS["0.8.0"]])
+def test_older_release_can_neither_join_an_upgraded_cluster_nor_open_its_storage(
     cluster: Cluster, released: Path
 ) -> None:
-    join(cluster, BINARY)  # the leader is of the release
-    assert_restore_works(cluster)
     restart_with(cluster, cluster["n0"], BINARY)
-    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
     late = cluster.add()
     cluster.binary = released
     cluster.start(late)
@@ -106,12 +106,12 @@ def test_mixed_version_cluster_restores_snapshots_and_rejects_old_nodes_after_th
         restart_with(cluster, cluster["n0"], released)
 
 
-def test_old_node_can_join_until_all_nodes_are_upgraded(cluster: Cluster, released: Path, commit: str) -> None:
+def test_old_node_can_join_under_a_new_leader(cluster: Cluster, released: Path) -> None:
     join(cluster, released)
     restart_with(cluster, cluster["n0"], BINARY)
     cluster.activate(cluster["n0"])
     join(cluster, released)
-    assert cluster.format() == STORAGE_FORMATS[commit]
+    assert cluster.format() == PREVIOUS_FORMAT
     assert_restore_works(cluster)
 
 
@@ -140,7 +140,6 @@ def wait_for_true_statuses(cluster: Cluster, steady_seconds: float = 0) -> None:
         assert are_true()
 
 
-@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.7.0"]])
 @pytest.mark.parametrize("storage", ["raft", "postgresql"])
 def test_mixed_cluster_has_true_statuses_under_either_leader_and_rolls_back(
     tmp_path: Path, released: Path, storage: str
@@ -168,94 +167,6 @@ def test_mixed_cluster_has_true_statuses_under_either_leader_and_rolls_back(
             cluster.root(node, "PUT", f"cubbyhole/{old.name}", {"v": 2})
 
 
-@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.6.0"]])
-def test_quota_grouping_waits_for_the_old_node_which_enforces_other_quotas(cluster: Cluster) -> None:
-    old = cluster["n0"]
-    new = join(cluster, BINARY)
-    cluster.activate(new)
-    quota = {"path": "kv/", "rate": 1, "interval": "1h"}
-    grouped = quota | {"group_by": "entity_then_ip"}
-
-    def list_blockers() -> list[str]:
-        return cluster.root(new, "GET", "sys/ha-status").data["storage_format"]["waiting_for"]
-
-    cluster.wait(lambda: list_blockers() == ["the node n0"], "the format waits for the old node, and for no setting")
-    rejected = new.request("PUT", "sys/quotas/rate-limit/kv", grouped, cluster.token)
-    assert "requires storage format 7" in rejected.body["errors"][0]
-    cluster.root(new, "PUT", "sys/quotas/rate-limit/kv", quota)
-    for node in (old, new):
-        assert [node.request("GET", "kv/a", token=cluster.token).status for _ in range(2)] == [404, 429]
-    cluster.activate(old)
-    assert cluster.root(old, "GET", "sys/usage/denials").data["denials"] == [], "it skips the new kind of counter"
-    restart_with(cluster, old, BINARY)
-    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
-    cluster.root(cluster.leader(), "PUT", "sys/quotas/rate-limit/kv", grouped)
-
-
-def assert_external_ca_waits(cluster: Cluster, node: Node, blocker: str) -> None:
-    for prefix in ("", "team/"):
-        reply = node.request("POST", f"{prefix}sys/mounts/public", EXTERNAL_CA, cluster.token)
-        assert reply.status == 400
-        assert re.fullmatch(
-            f"the pki-external-ca engine requires storage format 8, .*: {blocker}", *reply.body["errors"]
-        )
-
-
-@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.8.0"]])
-def test_external_ca_engine_waits_for_the_old_node_and_then_for_the_limit(cluster: Cluster) -> None:
-    old = cluster["n0"]
-    new = join(cluster, BINARY)
-    cluster.activate(new)
-    cluster.root(new, "POST", "sys/namespaces/team")
-
-    def wait_for_blocker(blocker: str) -> None:
-        cluster.wait(
-            lambda: cluster.root(new, "GET", "sys/ha-status").data["storage_format"]["waiting_for"] == [blocker],
-            f"the format waits only for {blocker}",
-        )
-
-    wait_for_blocker("the node n0")
-    for node in (new, old):
-        assert_external_ca_waits(cluster, node, "the node n0")
-    cluster.root(new, "POST", "team/sys/mounts/pki", {"type": "pki"})
-    assert "pki/" in cluster.root(old, "GET", "team/sys/mounts").data
-    old.extra = "max_storage_format = 7\n"
-    restart_with(cluster, old, BINARY)
-    cluster.activate(new)
-    wait_for_blocker("max_storage_format on n0")
-    assert_external_ca_waits(cluster, new, "max_storage_format on n0")
-    old.extra = ""
-    restart_with(cluster, old, BINARY)
-    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
-    for prefix in ("", "team/"):
-        cluster.root(cluster.leader(), "POST", f"{prefix}sys/mounts/public", EXTERNAL_CA)
-
-
-@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.8.0"]])
-def test_external_ca_engine_waits_for_an_old_secondary_site(tmp_path: Path, released: Path) -> None:
-    east, west = (Cluster(tmp_path / name, 1, binary=released, environment=PATIENT) for name in ("east", "west"))
-    with running_sites(east, west) as sites:
-        sites.link()
-        sites.succeed(east, "sys/namespaces/team")
-
-        def upgrade(site: Cluster) -> None:
-            assert site.stop(site["n0"]) == 0
-            site.binary = BINARY
-            site.start(site["n0"])
-            site.wait(lambda: site.health(site["n0"]) in {200, 472}, "the node is unsealed")
-            sites.wait_until_current(east, west)
-
-        upgrade(east)
-        east.wait(lambda: east.format() == LATEST_FORMAT, "the primary's own nodes read the newest format")
-        assert_external_ca_waits(east, east["n0"], 'the linked site "west" or its max_storage_format')
-        sites.succeed(east, "sys/mounts/pki", {"type": "pki"})
-        sites.wait_until_current(east, west)
-        upgrade(west)
-        east.wait(lambda: sites.call(east, "sys/mounts/public", EXTERNAL_CA).status == 204, "the engine is enabled")
-        sites.wait_until_current(east, west)
-
-
-@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.5.0"]])
 def test_old_node_follows_a_restore_that_keeps_the_keys_and_crl_numbers(cluster: Cluster, released: Path) -> None:
     old = join(cluster, released)
     new = cluster["n0"]
@@ -277,31 +188,12 @@ def test_old_node_follows_a_restore_that_keeps_the_keys_and_crl_numbers(cluster:
     cluster.activate(old)
     assert cluster.root(old, "GET", "sys/key-status").data["term"] == term
     upload = new.request("POST", "sys/storage/raft/snapshot", {}, cluster.token, headers={"Host": "balancer.test"})
-    assert upload.status == 307  # the old leader accepts no forwarded upload
-
-
-@pytest.mark.parametrize("commit", [FIRST])
-def test_usage_is_counted_in_a_mixed_cluster_and_reported_as_incomplete(cluster: Cluster) -> None:
-    cluster.extra += "workers = 0\n"
-    upgraded = join(cluster, BINARY)
-    cluster.root(upgraded, "PUT", "kv/db", {"v": 1})
-    cluster.root(upgraded, "GET", "kv/db")
-    restart_with(cluster, upgraded, BINARY)  # its last flush is rejected, and must not disturb the shutdown
-    cluster.root(upgraded, "GET", "kv/db")
-    cluster.activate(upgraded)
-    report = cluster.root(upgraded, "PUT", "sys/who", {"path": "kv/db"})
-    assert [caller["requests"] for caller in report.data["callers"]] == [1]
-    assert report.data["from"] is None
-    assert "1 node(s) are missing" in report.body["warnings"][-1]
-    restart_with(cluster, cluster["n0"], BINARY)
-    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
-    assert cluster.root(cluster.leader(), "GET", "sys/usage/callers").data["from"]
+    assert upload.status == 400  # the old leader has received the forwarded upload
 
 
 @pytest.mark.parametrize("commit", [FIRST])
 def test_first_release_rejects_a_snapshot_of_a_newer_format(cluster: Cluster, released: Path, tmp_path: Path) -> None:
     restart_with(cluster, cluster["n0"], BINARY)
-    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "the node writes the newest format")
     _, archive = request_snapshot(cluster, "GET")
     other = Cluster(tmp_path / "other", 1, binary=released)
     try:

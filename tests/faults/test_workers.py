@@ -21,8 +21,8 @@ import pytest
 from support.harness.audit import read_audit_entries
 from support.harness.clusters.cluster import Cluster, Node, running_cluster
 from support.harness.clusters.workers import is_process_running, workers, write_workers_only_command
-from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
-from support.servers.server import BINARY, ServerDidNotStart, clean_environment, free_port
+from support.servers.released import PREVIOUS, RELEASE_COMMITS, ReleaseMissing, unpack
+from support.servers.server import BINARY, clean_environment, free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -202,16 +202,18 @@ def test_backlog_of_a_disabled_device_is_saved_by_standbys_workers_and_a_node_th
         )
 
 
-def test_undelivered_records_survive_an_upgrade_and_a_rollback(tmp_path: Path) -> None:
-    (tmp_path / "released").mkdir()
+def test_undelivered_records_survive_an_upgrade_and_a_rollback(
+    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
     try:
-        released = unpack(tmp_path / "released", RELEASE_COMMITS["0.4.0"])
+        released = unpack(tmp_path_factory.mktemp("released"), RELEASE_COMMITS["0.4.0"])
+        previous = unpack(tmp_path_factory.mktemp("previous"), PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(str(error))
     upgraded = write_workers_only_command(tmp_path)
-    with running_cluster(tmp_path, 2, binary=released, extra=f'audit_file_dirs = ["{tmp_path}"]\n') as cluster:
+    with running_cluster(tmp_path, 1, binary=released, extra=f'audit_file_dirs = ["{tmp_path}"]\n') as cluster:
         cluster.patience = 180
-        node = cluster["n1"]  # the other node is not upgraded, which keeps the storage format
+        node = cluster["n0"]
 
         def start(binary: Path) -> None:
             cluster.binary = binary
@@ -227,12 +229,13 @@ def test_undelivered_records_survive_an_upgrade_and_a_rollback(tmp_path: Path) -
             cluster.wait(lambda: len(workers(node)) == 2, "two workers serve")
             names += read_secrets(cluster, node, "before-crash")
             cluster.kill(node)
-            with pytest.raises(ServerDidNotStart, match=r"audit/9\d{15}\.log: Is a directory"):
-                start(released)
+            start(previous)
+            names += read_secrets(cluster, node, "after-crash")
+            cluster.stop(node)
             start(upgraded)
             cluster.wait(lambda: len(workers(node)) == 2, "two workers serve")
             names += read_secrets(cluster, node, "before-stop")
             assert cluster.stop(node) == 0
-            start(released)
+            start(previous)
             names += read_secrets(cluster, node, "rolled-back")
         assert_audited_once(cluster, [log], names)

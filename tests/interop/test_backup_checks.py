@@ -12,7 +12,7 @@ from support.harness.clusters.cluster import PATIENT, Cluster
 from support.harness.clusters.database_cluster import DatabaseCluster
 from support.harness.clusters.monitored import Prometheus
 from support.servers.buckets.seaweedfs import ACCESS_KEY, SECRET_KEY, running_s3
-from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, RELEASE_COMMITS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment, stop
 
 from strongroom_node.server.migration import migrate
@@ -116,10 +116,10 @@ def test_schedule_and_archive_of_version_0_5_continue_without_a_new_snapshot(tmp
         assert cluster.recover_secrets(status["recovery_command"]) == ["before", "last"]
 
 
-def test_leaders_of_version_0_5_and_of_this_one_share_an_archive_without_a_defect(tmp_path, s3):
+def test_leaders_of_the_previous_release_and_of_this_one_share_an_archive_without_a_defect(tmp_path, s3):
     (release := tmp_path / "release").mkdir()
     try:
-        binary = unpack(release, RELEASE_COMMITS["0.5.0"])
+        binary = unpack(release, PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(str(error))
     with closing(ArchivingCluster(tmp_path, 2, binary=binary, environment=PATIENT)) as cluster:

@@ -124,9 +124,9 @@ def test_only_the_holder_of_a_key_logs_in_through_nginx(tmp_path, has_workers):
         assert_logins_and_renewals(cluster, port)
 
 
-def test_standby_forwards_the_certificate_to_an_active_node_that_reads_no_header(tmp_path, tmp_path_factory):
+def test_standby_forwards_the_certificate_to_an_active_node_of_the_previous_release(tmp_path, tmp_path_factory):
     cluster = Cluster(tmp_path, 2, tls="required", environment=PATIENT)
-    cluster["n0"].binary = released.unpack(tmp_path_factory.mktemp("previous"), released.RELEASE_COMMITS["0.6.0"])
+    cluster["n0"].binary = released.unpack(tmp_path_factory.mktemp("previous"), released.PREVIOUS)
     with running_behind_nginx(cluster) as (_, node_ports):
         cluster.activate(cluster["n0"])
         assert_header_counts_only_from_the_proxy(cluster, node_ports[1])

@@ -12,9 +12,10 @@ from datetime import UTC, datetime
 
 import pytest
 from support.harness.audit import read_audit_entries
-from support.harness.clusters.deployment import INITIAL_COMMIT, Deployment
+from support.harness.clusters.deployment import Deployment
+from support.harness.clusters.upgrades import upgrade_stopped
 from support.harness.manual import PROJECT, Step, read_steps, run_steps
-from support.servers.released import unpack
+from support.servers.released import RELEASE_COMMITS, unpack
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -42,7 +43,8 @@ class SelfInitializedDeployment(Deployment):
 @pytest.fixture
 def deployment(tmp_path):
     (tmp_path / "release").mkdir()
-    with closing(SelfInitializedDeployment(tmp_path, unpack(tmp_path / "release", INITIAL_COMMIT), "", {})) as cluster:
+    binary = unpack(tmp_path / "release", RELEASE_COMMITS["0.6.0"])
+    with closing(SelfInitializedDeployment(tmp_path, binary, "", {})) as cluster:
         cluster.bootstrap()
         yield cluster
 
@@ -113,7 +115,8 @@ def test_search_shows_every_access_or_names_its_period_after_moves_and_replaceme
     deployment.run_cli("unwrap", VAULT_TOKEN=link.body["wrap_info"]["token"])
     reads = read_on_each_node(deployment, "kv/data/shop/db")
     deployment.run_cli("secrets", "move", "kv", "interim")
-    deployment.upgrade()
+    upgrade_stopped(deployment)
+    deployment.wait_until_healthy()
     reads |= read_on_each_node(deployment, "interim/data/shop/db")
     deployment.run_cli("secrets", "move", "interim", "secret")
     check_complete_log(deployment, reads)

@@ -9,7 +9,7 @@ from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
 from support.harness.clusters.database_cluster import running_database_cluster
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.faults.corruption import edit_record, find_file, flip_after
-from support.servers.released import PREVIOUS, RELEASE_COMMITS, STORAGE_FORMATS, ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
 
 from strongroom_storage.backends.lmdb import LMDBBackend
@@ -101,18 +101,16 @@ def test_restarted_node_never_serves_from_its_corrupt_store(tmp_path, request, s
 
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", ["file", "raft"])
-@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.5.0"], PREVIOUS])  # 0.5.0 does not update the digest
-def test_rollback_to_an_earlier_release_causes_no_false_alarm(tmp_path, storage, commit):
+def test_rollback_to_the_previous_release_causes_no_false_alarm(tmp_path, storage):
     (tmp_path / "release").mkdir()
     try:
-        released = unpack(tmp_path / "release", commit)
+        released = unpack(tmp_path / "release", PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(str(error))
-    is_raft = storage == "raft"  # its second node stays on the release, which holds the format back
+    is_raft = storage == "raft"  # its second node stays on the release
     with closing(Cluster(tmp_path, 1 + is_raft, binary=released, storage=storage)) as cluster:
         node = next(iter(cluster))
         cluster.bootstrap()
-        cluster.extra += "" if is_raft else f"max_storage_format = {STORAGE_FORMATS[commit]}\n"
         for number, cluster.binary in enumerate((BINARY, released, BINARY, BINARY)):
             cluster.root(node, "PUT", f"cubbyhole/{number}", {"value": "1"})
             (cluster.kill if number in {1, 2} else cluster.stop)(node)

@@ -238,8 +238,7 @@ class Actions:
         site = self._site
         self._replace_version(list(site), BINARY)
         site.binary = BINARY
-        site.extra = site.extra.replace(site.format_limit_setting, "")
-        self._reload_all()
+        site.call("POST", "sys/storage/finalize-upgrade")
         site.wait(lambda: site.format() == LATEST_FORMAT, "the format is raised")
 
     def _replace_version(self, nodes: list[Node], binary: Path) -> None:

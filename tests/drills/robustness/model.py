@@ -103,7 +103,6 @@ class ProblemList:
     """What `operator health` would have printed: the severity of each code."""
 
     severities: Mapping[str, str]
-    has_earlier_release: bool = False
 
     @property
     def is_obtained(self) -> bool:
@@ -111,8 +110,8 @@ class ProblemList:
 
     @property
     def reports_outage(self) -> bool:
-        """Require a critical entry, because a run always has warnings. An earlier release yields only `not_checked`."""
-        return bool(self.severities) if self.has_earlier_release else "critical" in self.severities.values()
+        """Require a critical entry, because a run always has warnings."""
+        return "critical" in self.severities.values()
 
 
 @dataclass(frozen=True)

@@ -25,11 +25,10 @@ class Observer:
         self._lists: deque[ProblemList] = deque()
 
     def poll(self) -> None:
-        had_earlier_release = self._site.has_earlier_release
         with self._client.keep_alive():
             entries = fetch_problems(self._client)
         severities = {entry["code"]: entry["severity"] for entry in reversed(entries)}  # the most severe is first
-        self._lists.append(ProblemList(severities, had_earlier_release or self._site.has_earlier_release))
+        self._lists.append(ProblemList(severities))
 
     def take_lists(self) -> list[ProblemList]:
         """Return the lists that were received since the last call."""

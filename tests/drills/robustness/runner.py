@@ -17,10 +17,7 @@ from drills.robustness.site import RequestFailed, Site
 from drills.robustness.storages import STORAGES, Storage
 from drills.robustness.traffic import Traffic
 from support.harness.clusters.cluster import Node
-from support.servers.released import LATEST, STORAGE_FORMATS
-
-RELEASES = (LATEST, [commit for commit, number in STORAGE_FORMATS.items() if number < STORAGE_FORMATS[LATEST]][-1])
-"""An even seed upgrades from the latest release, and an odd one from the last with a lower storage format than that."""
+from support.servers.released import PREVIOUS
 
 
 def run_schedule(
@@ -34,7 +31,7 @@ def run_schedule(
     """Return what was seen, or raise Violation. The logs and the history stay in `folder`."""
     kinds = {step.kind for steps in schedule for step in steps}
     with ExitStack() as closing:
-        site = storage.site(folder, closing, kinds, plants, RELEASES[seed % 2] if "upgrade" in kinds else "")
+        site = storage.site(folder, closing, kinds, plants, PREVIOUS if "upgrade" in kinds else "")
         site.bootstrap()
         traffic = Traffic(site, seed)
         closing.callback(_save_record, traffic.record, folder / "history.log")

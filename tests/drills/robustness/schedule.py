@@ -30,10 +30,7 @@ SLOWDOWNS = ("slow-cpu", "slow-disk", "packet-loss")
 """Faults for which a node must leave service. Each has its own round, because the verdict needs both peers."""
 SLOWDOWN_ACTIONS = ("step-down", "rotate-keys", "stop-safe-node")
 RELEASE_FAULTS = ("kill", "pause", "partition", "hung-disk", "slow-link", "clock-step", "burst", "bucket-outage")
-"""The faults that the earlier releases of an upgrade tolerate too.
-
-Before 0.7.0, a leader does not hand over if a full disk stops its audit spool before it stops a write.
-"""
+"""The faults during an upgrade, which the previous release must tolerate too."""
 DATABASE_ACTIONS = ("synchronous-failover", "lagging-failover", "dump")
 """No fault starts during an action, so the node that wrote the entries that a failover loses is still running."""
 QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node", "stop-safe-node", *DATABASE_ACTIONS)

@@ -29,7 +29,6 @@ from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.cluster import PATIENT, Cluster, Node, NoResponse, Reply
 from support.harness.faults.corruption import PARTS, edit_marker, overwrite
 from support.servers.hosts.name_server import allocate_loopback_address, running_name_server
-from support.servers.released import STORAGE_FORMATS
 from support.servers.server import BINARY
 
 DEADLINE_SECONDS = 180.0  # for conditions that take a few seconds on an idle machine
@@ -77,10 +76,8 @@ class Site(Cluster):
         self.extra = f'snapshot_dirs = ["{self.bucket}"]\naudit_file_dirs = ["{folder}"]\n'
         self._spooled_ids: set[str] = set()
         add_audited_tls_listeners(Drill(self, 1), LISTENER_SETTINGS)
-        self.format_limit_setting = f"max_storage_format = {STORAGE_FORMATS[release]}\n" if release else ""
         if release:
             upgrades.prepare(Drill(self, 1), release)
-            self.extra += self.format_limit_setting
         if plants:
             self.environment |= {"PYTHONPATH": str(PLANTS), "DRILL_PLANTS": " ".join(plants)}
         libraries = " ".join(str(compile_library(name, folder)) for name in ("clock", "disk", "source"))

@@ -172,8 +172,6 @@ def build_outage(before, problem_list, after):
         (EMPTY, "no critical problem is listed .*: a, .* empty"),
         (ProblemList({"frequent_elections": "warning"}), "frequent_elections"),
         (ProblemList({"not_checked": "unknown"}), "not_checked"),
-        (ProblemList({"not_checked": "unknown"}, has_earlier_release=True), ""),
-        (ProblemList({}, has_earlier_release=True), "empty"),
     ],
 )
 @pytest.mark.parametrize("seconds", [15, 30])

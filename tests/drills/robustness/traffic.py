@@ -251,8 +251,6 @@ class Traffic:
             started_at = time.monotonic()
             if request(endpoint):
                 self.latest_successes[name] = Span(started_at, time.monotonic())
-            elif isinstance(endpoint, KeepAliveEndpoint) and self._site.has_earlier_release:
-                endpoint.close()  # up to 0.6.0, a failed node keeps its connections
 
         self.latest_successes[name] = Span(0, 0)
         self._start_client(run_request, interval_seconds)

@@ -9,10 +9,10 @@ from drills.clocks import CLOCK_FILE, prepare
 from drills.stage import Drill
 from support.harness.clusters.cluster import Cluster
 from support.harness.clusters.database_cluster import DatabaseCluster
+from support.harness.clusters.upgrades import upgrade_stopped
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.servers.databases.postgres import running_postgres
 from support.servers.released import RELEASE_COMMITS, unpack
-from support.servers.server import BINARY
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -162,10 +162,7 @@ def test_cluster_that_a_wrong_clock_stopped_on_0_6_0_serves_after_the_upgrade(tm
         cluster.wait(lambda: count_log_lines(cluster, "certificate is not yet valid") > rejection_count, "no peers")
         cluster.wait(lambda: all(cluster.health(node) == 503 for node in cluster), "the cluster is down")
 
-        cluster.binary = BINARY
-        for node in cluster:
-            cluster.stop(node)
-            cluster.start(node)
+        upgrade_stopped(cluster)
         wait_until_serving(cluster, cluster.token)
         assert [cluster.root(node, "GET", "cubbyhole/before").data for node in cluster] == [{"value": "kept"}] * 3
         cluster.wait(lambda: count_log_lines(cluster, CA_CREATED) == 3, "the future-dated CA is replaced")

@@ -12,7 +12,7 @@ from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
 from support.harness.clusters.database_cluster import DatabaseCluster, running_database, running_database_cluster
 from support.harness.polling import wait_until
 from support.servers.databases.postgres import DATABASE
-from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY
 
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
@@ -56,19 +56,19 @@ def list_addresses(cluster):
 
 def unpack_release(folder):
     try:
-        return unpack(folder, RELEASE_COMMITS["0.6.0"])
+        return unpack(folder, PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(str(error))
 
 
-@pytest.mark.parametrize("release", ["current", "0.6.0 in production", "0.6.0 on the copies"])
+@pytest.mark.parametrize("release", ["current", "previous in production", "previous on the copies"])
 def test_production_keeps_its_writes_and_members_beside_copies_of_all_machines(tmp_path, release):
     binary = BINARY if release == "current" else unpack_release(tmp_path)
     with running_cluster(tmp_path / "production", binary=binary, environment=PATIENT) as production:
         token = create_token(production)
         addresses = list_addresses(production)
         with copied_machines(production, tmp_path / "copies") as copies:
-            if release == "0.6.0 on the copies":
+            if release == "previous on the copies":
                 copies.binary, production.binary = binary, BINARY
                 for node in production:
                     production.stop(node)
@@ -83,20 +83,18 @@ def test_production_keeps_its_writes_and_members_beside_copies_of_all_machines(t
                 path = f"cubbyhole/{next(numbers)}"
                 production.root(production["n0"], "POST", path, {"v": 1})
                 assert all(production.root(node, "GET", path).data == {"v": 1} for node in production)
-                is_logged = release == "0.6.0 in production" or all(DUPLICATE in node.log for node in production)
-                return is_logged and (release == "0.6.0 on the copies" or all(map(find_conflict, copies)))
+                return all(DUPLICATE in node.log for node in production) and all(map(find_conflict, copies))
 
             copies.wait(write_until_reported, "the copies are reported")
-            if release != "0.6.0 on the copies":
-                assert all(DUPLICATE in node.log and "peer connected" not in node.log for node in copies)
-                assert {find_conflict(node) for node in copies} == {"duplicate_node"}
-                assert look_up(copies["n0"], token) == 503
+            assert all(DUPLICATE in node.log and "peer connected" not in node.log for node in copies)
+            assert {find_conflict(node) for node in copies} == {"duplicate_node"}
+            assert look_up(copies["n0"], token) == 503
             assert [look_up(node, token) for node in production] == [403] * 3
             assert list_addresses(production) == addresses
             production.verify_replicas()
 
 
-@pytest.mark.parametrize("release", ["current", "0.6.0 in production"])
+@pytest.mark.parametrize("release", ["current", "previous in production"])
 def test_peers_file_on_a_stale_node_changes_nothing_and_names_the_leader(tmp_path, release):
     binary = BINARY if release == "current" else unpack_release(tmp_path)
     with running_cluster(tmp_path / "nodes", binary=binary, environment=PATIENT) as cluster:

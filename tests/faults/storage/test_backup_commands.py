@@ -121,7 +121,7 @@ def test_every_command_explains_that_file_storage_has_no_backups(directory):
     [
         ("raft", ""),
         pytest.param("postgresql", "", marks=[pytest.mark.interop, pytest.mark.slow]),
-        pytest.param("raft", released.RELEASE_COMMITS["0.8.0"], marks=pytest.mark.slow),
+        pytest.param("raft", released.PREVIOUS, marks=pytest.mark.slow),
     ],
 )
 def test_commands_work_through_a_standby_with_the_policies_that_they_print(directory, tmp_path, storage, commit):

@@ -19,9 +19,9 @@ pytestmark = pytest.mark.slow
 def site(request, tmp_path):
     """Yield three nodes whose URL has the primary first. With a parameter, they run that release."""
     binary = BINARY
-    if version := getattr(request, "param", None):
+    if commit := getattr(request, "param", None):
         (tmp_path / "release").mkdir()
-        binary = released.unpack(tmp_path / "release", released.RELEASE_COMMITS[version])
+        binary = released.unpack(tmp_path / "release", commit)
     with ExitStack() as closing:
         pair = PostgresPair(closing)
         account = create_account(pair.primary)
@@ -53,7 +53,9 @@ def fail_over_and_start_former_primary(site):
     return standby
 
 
-@pytest.mark.parametrize(("site", "keeps_copy"), [(None, True), (None, False), ("0.8.0", False)], indirect=["site"])
+@pytest.mark.parametrize(
+    ("site", "keeps_copy"), [(None, True), (None, False), (released.PREVIOUS, False)], indirect=["site"]
+)
 def test_restarted_node_finds_the_primary_while_the_former_one_runs(site, keeps_copy):
     cluster = site.cluster
     node = fail_over_and_start_former_primary(site)

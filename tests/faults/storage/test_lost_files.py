@@ -7,7 +7,7 @@ from cluster.integrity.test_servers import DENY_KEY, create_denied_token, run_ve
 from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.faults.corruption import edit_marker, find_file, flip_after, zero_leaf_pages
-from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -61,7 +61,7 @@ def test_single_node_survives_a_deleted_journal_and_a_power_failure(tmp_path, st
 
 def test_files_are_verified_beside_nodes_of_the_previous_release(tmp_path, tmp_path_factory):
     try:
-        released = unpack(tmp_path_factory.mktemp("release"), RELEASE_COMMITS["0.6.0"])
+        released = unpack(tmp_path_factory.mktemp("release"), PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(str(error))
     with closing(Cluster(tmp_path, environment=PATIENT)) as cluster:

@@ -113,15 +113,11 @@ def test_upgrade_recovers_a_cluster_whose_disks_a_replay_has_filled(tmp_path, tm
         cluster.wait(lambda: all(disk.free_bytes < 64 << 10 for disk in disks), "the replay fills the disks")
         assert write(cluster, cluster["n0"]) == 503
         cluster.binary = BINARY
-        cluster.extra = "max_storage_format = 6\n"  # for the rollback below
         for node, disk in zip(cluster, disks, strict=True):
             getattr(cluster, stop)(node)
             assert disk.free_bytes < 64 << 10
+        for node in cluster:
             cluster.start(node)
-        assert_recovered(cluster, accessors)
-        cluster.binary = released
-        cluster.stop(cluster["n0"])
-        cluster.start(cluster["n0"])
         assert_recovered(cluster, accessors)
 
 

@@ -64,9 +64,9 @@ def test_members_of_a_database_are_reported(tmp_path):
 
 
 @pytest.mark.slow
-def test_node_of_the_previous_release_is_unknown_and_accepts_our_echoes(tmp_path):
+def test_node_of_the_previous_release_is_checked_and_accepts_our_echoes(tmp_path):
     (tmp_path / "old").mkdir()
-    old_binary = released.unpack(tmp_path / "old", released.RELEASE_COMMITS["0.6.0"])
+    old_binary = released.unpack(tmp_path / "old", released.PREVIOUS)
     with running_cluster(tmp_path / "nodes", binary=old_binary, environment=PATIENT) as cluster:
         old = cluster.leader()
         for node in cluster.standbys():
@@ -76,6 +76,6 @@ def test_node_of_the_previous_release_is_unknown_and_accepts_our_echoes(tmp_path
         cluster.wait(
             lambda: cluster.root(old, "GET", "sys/storage/raft/autopilot/state").data["failure_tolerance"], "echoes"
         )
-        node = cluster.standbys()[0]  # 0.6.0 transfers to the first one
+        node = cluster.standbys()[0]
         cluster.activate(node)
-        wait_for_problems(cluster, node, [("not_checked", old.name)])
+        wait_for_problems(cluster, node, [])

@@ -15,14 +15,13 @@ from support.harness.clusters.database_cluster import DatabaseCluster, running_d
 from support.harness.clusters.sites import DR, running_sites
 from support.samples.certificates import SERVER, SampleCA
 from support.servers.conda import find_program
-from support.servers.released import ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment, free_port
 
 pytestmark = pytest.mark.integration
 
 NAME, VALUE = "payroll-database", "correct-horse-battery"
 
-RELEASES_WITHOUT_LINK_SESSIONS = {"0.3.0": "64e7ff1", "0.4.0": "11689e0"}
 
 TLS_LISTENER = """
 listener "tcp" {{
@@ -130,10 +129,9 @@ def copy_there_and_back(east, west, count):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", RELEASES_WITHOUT_LINK_SESSIONS.values(), ids=RELEASES_WITHOUT_LINK_SESSIONS)
-def test_release_without_link_sessions_replicates_in_both_directions(tmp_path, commit):
+def test_previous_release_replicates_in_both_directions(tmp_path):
     try:
-        binary = unpack(tmp_path, commit)
+        binary = unpack(tmp_path, PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(str(error))
     east = Cluster(tmp_path / "east", 1, binary=binary)

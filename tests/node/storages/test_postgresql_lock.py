@@ -9,7 +9,7 @@ from support.fakes.vault import running_fake
 from support.harness.clusters.cluster import SHAMIR
 from support.harness.clusters.database_cluster import DatabaseCluster
 from support.servers.databases.postgres import running_postgres
-from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 
 pytestmark = pytest.mark.integration
 
@@ -77,13 +77,12 @@ def test_step_down_seal_unseal_and_failover_work_while_consul_hangs(cluster, con
 
 
 @pytest.mark.slow
-def test_leadership_passes_to_and_from_a_node_that_needs_the_lock(cluster, consul, tmp_path_factory):
+def test_leadership_passes_to_and_from_a_node_of_the_previous_release(cluster, consul, tmp_path_factory):
     old, new = cluster
     try:
-        old.binary = unpack(tmp_path_factory.mktemp("release"), RELEASE_COMMITS["0.7.0"])
+        old.binary = unpack(tmp_path_factory.mktemp("release"), PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(str(error))
-    cluster.extra += "max_storage_format = 7\n"  # the new node may be the one that creates the tables
     cluster.bootstrap()
     for node in (new, old, new):
         cluster.activate(node)

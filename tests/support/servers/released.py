@@ -7,8 +7,6 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[3]
 FIRST = "3d9ad31"
-PREVIOUS = "14ba79d"
-"""The latest release with an earlier storage format."""
 RELEASE_COMMITS = {
     "0.1.0": FIRST,
     "0.2.0": "7ce299e",
@@ -17,19 +15,11 @@ RELEASE_COMMITS = {
     "0.5.0": "1680784",
     "0.6.0": "a1c4abd",
     "0.7.0": "707d4c0",
-    "0.8.0": PREVIOUS,
+    "0.8.0": "14ba79d",
     "0.9.0": "5a070e7",
 }
-LATEST = [*RELEASE_COMMITS.values()][-1]
-STORAGE_FORMATS = {
-    FIRST: 1,
-    RELEASE_COMMITS["0.5.0"]: 5,
-    RELEASE_COMMITS["0.6.0"]: 6,
-    RELEASE_COMMITS["0.7.0"]: 7,
-    RELEASE_COMMITS["0.8.0"]: 7,
-    RELEASE_COMMITS["0.9.0"]: 8,
-}
-"""The storage formats of the releases that tests upgrade from, by commit."""
+PREVIOUS = RELEASE_COMMITS["0.9.0"]
+"""The only release that a running cluster of this version mixes with."""
 LAYERS = ("storage", "cluster", "node", "client")
 
 
@@ -49,6 +39,10 @@ def unpack(folder: Path, commit: str = FIRST) -> Path:
     layers = listing.stdout.split()  # the first releases have no `client`
     archive = subprocess.check_output(["git", "archive", "--format=tar", commit, *layers], cwd=PROJECT)
     subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
+    for version in (name for name, each in RELEASE_COMMITS.items() if each == commit):
+        metadata = folder / f"node/strongroom-{version}.dist-info"  # otherwise it reports the installed version
+        metadata.mkdir(exist_ok=True)
+        (metadata / "METADATA").write_text(f"Name: strongroom\nVersion: {version}\n")
     command = folder / "strongroom"
     paths = ":".join(str(folder / layer) for layer in LAYERS)
     command.write_text(

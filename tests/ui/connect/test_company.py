@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 from playwright.sync_api import expect
 from support.harness.clusters.balancers import running_haproxy
-from support.harness.clusters.cluster import BINARY, STATIC_SEAL, Node
+from support.harness.clusters.cluster import STATIC_SEAL, Node
 from support.harness.clusters.kv_cluster import KVCluster
+from support.harness.clusters.upgrades import upgrade_stopped
 from support.servers.released import RELEASE_COMMITS, unpack
 from support.suites.company import SETUPS, TEAMS, Company, running_issuer
 
@@ -91,12 +92,8 @@ def test_companies_upgrade_three_nodes_and_offboard_a_person_after_a_failover(tm
             with sharing_tab(open_tab, companies):
                 for company in companies[:-1]:
                     company.use_single_sign_on()
-            cluster.binary = BINARY
-            for node in (*cluster.standbys(), cluster.leader()):
-                cluster.stop(node)
-                cluster.start(node)
-                cluster.unseal(node)
-            cluster.wait(lambda: cluster.format() >= 6, "the format is raised")
+            upgrade_stopped(cluster)
+            cluster.wait(lambda: cluster.health(balancer) in {200, 429}, "the load balancer serves")
             with sharing_tab(open_tab, companies):
                 companies[-1].use_single_sign_on()
                 for company in companies:

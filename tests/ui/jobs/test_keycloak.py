@@ -33,7 +33,7 @@ class SignOn:
         self.guide = guide
         self.api = guide.api
         self.keycloak = keycloak
-        self.login_command = "strongroom login -method=oidc -path=keycloak"  # the guide of 0.6.0 misprints it
+        self.login_command = "strongroom login -method=oidc -path=keycloak"
 
     def run(self, command):
         return self.guide.run_command(command, VAULT_TOKEN=self.api.token)

@@ -118,9 +118,9 @@ def test_files_of_the_real_logrotate_are_searched_and_verified(tmp_path):
         assert (report["faults"], report["uncovered"], len(report["files"]) >= len(runs)) == ([], [], True)
 
 
-def test_rotation_resumes_after_a_rollback_and_a_search_reports_older_nodes(tmp_path):
+def test_rotation_and_search_continue_through_an_upgrade_and_a_rollback(tmp_path):
     (tmp_path / "release").mkdir()
-    previous = released.unpack(tmp_path / "release", released.RELEASE_COMMITS["0.5.0"])
+    previous = released.unpack(tmp_path / "release", released.PREVIOUS)
     with running_cluster(tmp_path, binary=previous, extra=format_stanza("max_bytes = 4096")) as cluster:
         cluster.patience = 180
         leader = cluster.leader()
@@ -136,4 +136,4 @@ def test_rotation_resumes_after_a_rollback_and_a_search_reports_older_nodes(tmp_
         assert len(run_audit(cluster, leader, "find", "cubbyhole/*")["entries"]) == 12
         report = run_audit(cluster, node, "find", "cubbyhole/*")
         assert len(report["entries"]) == 12
-        assert {row["node_id"] for row in report["uncovered"]} == cluster.nodes.keys() - {node.name}
+        assert report["uncovered"] == []

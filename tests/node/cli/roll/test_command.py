@@ -14,7 +14,7 @@ from support.harness.clusters.kv_cluster import KVCluster, running_kv_cluster
 from support.harness.polling import wait_for
 from support.servers.databases.administration import create_account
 from support.servers.databases.postgres import running_postgres
-from support.servers.released import PREVIOUS, RELEASE_COMMITS, STORAGE_FORMATS, ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment, exits_within, stop
 
 from strongroom_node.cli.roll.cluster import POLICY
@@ -96,14 +96,8 @@ def read_node_id(node):
 
 @pytest.fixture(scope="module")
 def previous(tmp_path_factory):
-    """Return the previous release's command. Without metadata of its own, it would report the current version."""
-    directory = tmp_path_factory.mktemp("previous")
-    (version,) = (name for name, commit in RELEASE_COMMITS.items() if commit == PREVIOUS)
-    metadata = directory / f"node/strongroom-{version}.dist-info/METADATA"
-    metadata.parent.mkdir(parents=True)
-    metadata.write_text(f"Name: strongroom\nVersion: {version}\n")
     try:
-        return unpack(directory, PREVIOUS)
+        return unpack(tmp_path_factory.mktemp("previous"), PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(f"NOT TESTED: {error}")
 
@@ -111,10 +105,9 @@ def previous(tmp_path_factory):
 @pytest.mark.parametrize(("storage_name", "tls"), [("raft", "optional"), ("postgresql", "required")])
 def test_restart_upgrade_and_rollback_through_haproxy_fail_no_request(tmp_path, previous, storage_name, tls):
     """With optional TLS, each `api_addr` is plain HTTP, so the command may use only the load balancer."""
-    options = {"tls": tls, "binary": previous, "extra": f"max_storage_format = {STORAGE_FORMATS[PREVIOUS]}\n"}
     with (
         running_storage(storage_name) as storage,
-        running_kv_cluster(tmp_path, seal=STATIC_SEAL, storage=storage, **options) as cluster,
+        running_kv_cluster(tmp_path, seal=STATIC_SEAL, storage=storage, tls=tls, binary=previous) as cluster,
         running_haproxy(tmp_path, cluster.tls_endpoints) as balancer,
         Clients(balancer.port, cluster, count=1) as clients,
     ):

@@ -93,9 +93,6 @@ def test_deletion_through_a_standby_is_undone_after_a_failover_and_a_snapshot_re
 def test_previous_release_neither_serves_nor_erases_the_trash(tmp_path):
     (tmp_path / "release").mkdir()
     released = unpack(tmp_path / "release", RELEASE_COMMITS["0.9.0"])
-    metadata = tmp_path / "release/node/strongroom-0.9.0.dist-info"  # otherwise it reports the installed version
-    metadata.mkdir()
-    (metadata / "METADATA").write_text("Name: strongroom\nVersion: 0.9.0\n")
     with running_kv_cluster(tmp_path, 3, STATIC_SEAL, environment=PATIENT) as cluster:
         tokens, entity_id = fill(cluster)
         old_node = cluster.standbys()[-1]

@@ -13,11 +13,8 @@ from typing import Any
 
 from support.harness.clusters.balancers import running_haproxy
 from support.harness.clusters.cluster import PATIENT, SECONDS_MAX, Cluster, Node, Reply
-from support.servers.released import RELEASE_COMMITS, STORAGE_FORMATS, unpack
+from support.servers.released import PREVIOUS, unpack
 from support.servers.server import BINARY, clean_environment, free_port
-
-INITIAL_COMMIT = RELEASE_COMMITS["0.6.0"]
-"""The release on which the jobs start. Some of their steps depend on its behavior."""
 
 
 class Deployment(Cluster):
@@ -95,13 +92,12 @@ class Deployment(Cluster):
         self.wait(lambda: all(self.health(node) in {200, 429} for node in (*self, self.balancer)), "all are healthy")
 
     def upgrade(self) -> None:
-        """Restart one node at a time on this checkout, the active one last, and wait for the new storage format."""
+        """Restart one node at a time on this checkout, the active one last."""
         self.binary = BINARY
         for node in (*self.standbys(), self.leader()):
             self.stop(node)
             self.start(node)
             self.wait_until_healthy()
-        self.wait(lambda: self.format() > STORAGE_FORMATS[INITIAL_COMMIT], "the storage format is raised")
 
     def replace_node(self, old_node: Node) -> Node:
         """Stop and remove a node, and return a new one on another host. The old node's files remain."""
@@ -122,9 +118,9 @@ class Deployment(Cluster):
 def running_deployment(
     folder: Path, *, extra: str = "", environment: Mapping[str, str] | None = None
 ) -> Iterator[Deployment]:
-    """Run an initialized deployment of `INITIAL_COMMIT`. Each node also gets `extra` settings and `environment`."""
+    """Run an initialized deployment of the previous release. Each node gets `extra` settings and `environment`."""
     (folder / "release").mkdir(parents=True)
-    deployment = Deployment(folder, unpack(folder / "release", INITIAL_COMMIT), extra, environment or {})
+    deployment = Deployment(folder, unpack(folder / "release", PREVIOUS), extra, environment or {})
     try:
         deployment.bootstrap()
         deployment.restart_balancer()

@@ -1,4 +1,4 @@
-"""A cluster of each release is upgraded, and gains a second seal and a log archive, while no request fails."""
+"""A cluster of each release is upgraded. It then gains a second seal and a log archive, while no request fails."""
 
 import asyncio
 import json
@@ -10,10 +10,9 @@ from contextlib import closing
 import pytest
 from drills import load
 from support.harness.clusters.cluster import PATIENT, Cluster
-from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
+from support.harness.clusters.upgrades import EACH_RELEASE, upgrade_stopped
+from support.servers.released import ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
-
-from strongroom_cluster.formats import LATEST_FORMAT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -21,17 +20,6 @@ SECOND_SEAL = f"""enable_multiseal = true
 seal "static" {{ name = "spare" priority = 2 current_key_id = "k2" current_key = "{"cd" * 32}" }}
 """
 SCHEDULE = "sys/storage/raft/snapshot-auto/{}/daily"
-
-
-def upgrade_nodes(cluster):
-    cluster.binary = BINARY
-    for node in [*cluster.standbys(), cluster.leader()]:
-        assert cluster.stop(node) == 0
-        cluster.start(node)
-        cluster.unseal(node)
-        state_path = "sys/storage/raft/autopilot/state"
-        cluster.wait(lambda: cluster.root(cluster.leader(), "GET", state_path).data["healthy"], "all nodes are healthy")
-    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "the format is raised")
 
 
 def add_second_seal(cluster):
@@ -72,7 +60,7 @@ class ReleasedCluster(Cluster):
         self.leader()
 
 
-@pytest.mark.parametrize("commit", RELEASE_COMMITS.values(), ids=RELEASE_COMMITS)
+@EACH_RELEASE
 async def test_released_cluster_gains_a_second_seal_and_an_archive_without_downtime(tmp_path, monkeypatch, commit):
     monkeypatch.setattr(load, "PAUSE_SECONDS", 0.1)  # about 120 requests a second
     release = tmp_path / "release"
@@ -86,8 +74,8 @@ async def test_released_cluster_gains_a_second_seal_and_an_archive_without_downt
     with closing(ReleasedCluster(tmp_path, binary=binary, environment=PATIENT)) as cluster:
         await asyncio.to_thread(cluster.bootstrap)
         cluster.extra = f'snapshot_dirs = ["{bucket}"]\n'
+        await asyncio.to_thread(upgrade_stopped, cluster)
         async with load.running_balanced_load(cluster):  # it fails if a request fails, or a read is stale
-            await asyncio.to_thread(upgrade_nodes, cluster)
             await asyncio.to_thread(add_second_seal, cluster)
             report = await asyncio.to_thread(add_archive_and_run_drill, cluster, bucket)
     assert sorted(report["recovered_with"]) == ['seal "spare"', 'seal "static"']
