@@ -28,7 +28,6 @@ BODY = json.dumps({"data": {"value": "x" * 1024}})
 def start_archive(cluster: Cluster, schedule: dict[str, Any]) -> None:
     """Create the schedule, and wait until its first snapshot is verified."""
     node = cluster.leader()
-    cluster.wait(lambda: cluster.format() >= 5, "the storage format")
     cluster.root(node, "POST", f"{AUTO}/config/bench", schedule)
     cluster.wait(lambda: cluster.root(node, "GET", f"{AUTO}/status/bench").data["verified_result"], "a snapshot")
 

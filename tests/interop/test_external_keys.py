@@ -213,7 +213,6 @@ def test_workers_of_three_nodes_do_not_each_send_a_wrong_pin(hsm, tmp_path):
         def configure(**fields):
             cluster.root(cluster.leader(), "POST", CONFIG, hsm.config | fields)
 
-        cluster.wait(lambda: cluster.format() >= 4, "the storage format is raised")
         configure()
         for path, body in (
             ("sys/mounts/app", {"type": "transit"}),
@@ -260,7 +259,6 @@ def hanging_cluster(hsm, tmp_path):
         "environment": {**PATIENT, "SOFTHSM2_CONF": str(tmp_path / "softhsm2.conf")},
     }
     with running_cluster(tmp_path / "cluster", 1, **options) as cluster:
-        cluster.wait(lambda: cluster.format() >= 4, "the storage format is raised")
         for path, body in (
             ("sys/mounts/app", {"type": "transit"}),
             (CONFIG, hsm.config),

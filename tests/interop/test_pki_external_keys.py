@@ -25,7 +25,6 @@ def hsm(request, tmp_path, monkeypatch):
 @pytest.fixture
 def cluster(hsm, tmp_path):
     with running_cluster(tmp_path / "cluster", **hsm.cluster_options) as cluster:
-        cluster.wait(lambda: cluster.format() >= 4, "the storage format is raised")
         yield cluster
 
 

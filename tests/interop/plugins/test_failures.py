@@ -75,7 +75,6 @@ def cluster(tmp_path_factory):
     try:
         cluster.bootstrap()
         cluster.root(cluster.leader(), "POST", "sys/namespaces/team")
-        cluster.wait(lambda: cluster.format() >= 4, "the format allows plugins")
         cluster.mount_plugin("engine", binary)
         yield cluster
     finally:

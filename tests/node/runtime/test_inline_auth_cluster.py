@@ -23,7 +23,6 @@ def cluster(tmp_path_factory):
         set_up_jwt(lambda path, body: cluster.root(leader, "PUT", path, body), EVERYTHING)
         cluster.root(leader, "PUT", "sys/mounts/kv", {"type": "kv-v2"})
         cluster.root(leader, "PUT", "kv/data/a", {"data": {"key": "value"}})
-        cluster.wait(lambda: cluster.format() >= 4, "the format is raised")
         cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
         yield cluster
 

@@ -9,7 +9,6 @@ from support.harness.clusters.kv_cluster import running_tls_cluster
 @pytest.fixture
 def cluster(browser, tmp_path):
     with running_tls_cluster(tmp_path, extra="ui = true\n") as started:
-        started.wait(lambda: started.format() >= 5, "the storage format of passkeys")
         yield started
 
 

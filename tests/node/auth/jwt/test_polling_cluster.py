@@ -21,7 +21,6 @@ BAO = Path(sys.executable).with_name("bao")
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with running_cluster(tmp_path_factory.mktemp("p")) as cluster:
-        cluster.wait(lambda: cluster.format() >= 4, "the format is raised")
         cluster.root(cluster.leader(), "PUT", "sys/namespaces/team")
         yield cluster
 

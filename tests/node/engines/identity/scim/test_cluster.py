@@ -22,7 +22,6 @@ def build_patch(*, active):
 
 def prepare_merge(cluster, token, prefix=""):
     """Link a person, and provision them under a new user claim. Return the IDs of both entities."""
-    cluster.wait(lambda: cluster.format() >= 6, "the format is raised")
     leader = cluster.leader()
     old_id = log_in_with_both_claims(leader, prefix).body["auth"]["entity_id"]
     path = f"{prefix}identity/scim/client/idp/link"
@@ -39,7 +38,6 @@ def log_in_with_both_claims(node, prefix=""):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with running_tls_cluster(tmp_path_factory.mktemp("scim")) as cluster:
-        cluster.wait(lambda: cluster.format() >= 5, "the format is raised")
         yield cluster
 
 
