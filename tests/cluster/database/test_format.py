@@ -1,9 +1,10 @@
 """Upgrades of the format that all nodes can read."""
 
+import json
 from types import SimpleNamespace
 
 import pytest
-from cluster.database.conftest import DatabaseHarness
+from cluster.database.conftest import DatabaseHarness, write
 from support.harness.polling import wait_until
 from support.servers.databases.standby import create_database
 
@@ -11,6 +12,7 @@ from strongroom_cluster.database import connector, transfer
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import import_state_into_database, require_empty_database
 from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
+from strongroom_cluster.recovery import FORMAT
 from strongroom_cluster.transfer import ExportedState, TransferRejected
 from strongroom_storage.errors import StorageError, StoreCorrupt
 
@@ -97,3 +99,17 @@ async def test_start_is_rejected_while_a_node_before_the_previous_release_is_con
     with pytest.raises(StorageError, match="stop all nodes"):
         await isolated_harness.start("new")
     assert await read_format(isolated_harness) == PREVIOUS_FORMAT - 1
+
+
+async def test_rejected_start_leaves_the_local_copy_usable_by_its_former_release(isolated_harness, monkeypatch):
+    with monkeypatch.context() as older:
+        for name in ("connector.LATEST_FORMAT", "store.LATEST_FORMAT", "store.PREVIOUS_FORMAT"):
+            older.setattr(f"strongroom_cluster.database.{name}", 5)
+        old = await isolated_harness.start("old")
+        await isolated_harness.leader()
+        await old.log.propose(write("a", b"1"))
+    monkeypatch.setattr("strongroom_cluster.database.store.FORMAT_RETRY_SECONDS", 0.3)
+    with pytest.raises(StorageError, match="stop all nodes"):
+        await isolated_harness.start("new")
+    (marker,) = (isolated_harness.folder / "new").glob("*/state")
+    assert json.loads(marker.read_bytes())["format"] == FORMAT
