@@ -71,6 +71,7 @@ SUDO_PATHS: Final = (
     "sys/seal-change/init",
     "sys/seal-change/update",
     "sys/step-down",
+    "sys/storage/finalize-upgrade",
     "sys/storage/raft/authority",
     "sys/storage/raft/snapshot-auto/config",
     "sys/storage/raft/snapshot-auto/config/{}",

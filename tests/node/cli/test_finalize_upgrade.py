@@ -43,5 +43,7 @@ def test_server_without_storage_formats_is_an_error(finalize):
     assert (outcome.code, writes, "reports no storage format" in outcome.err) == (2, [], True)
 
 
-def test_output_policy_names_the_write(strongroom):
-    assert f'path "{PATH}"' in strongroom("operator", "finalize-upgrade", "-output-policy").out
+def test_output_policy_allows_the_plan_and_the_write(strongroom):
+    policy = strongroom("operator", "finalize-upgrade", "-output-policy").out
+    assert 'path "sys/ha-status" {\n  capabilities = ["read"]' in policy
+    assert f'path "{PATH}" {{\n  capabilities = ["create", "update", "sudo"]' in policy

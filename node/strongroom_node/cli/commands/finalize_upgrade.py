@@ -10,12 +10,16 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.output import print_value
+from strongroom_node.cli.output_policy import format_policy
 
 _PATH: Final = "sys/storage/finalize-upgrade"
 
 
 def _finalize_upgrade(context: Context) -> int:
-    if not (context.flags.get_bool("output-policy") or context.flags.get_bool("output-curl-string")):
+    if context.flags.get_bool("output-policy"):
+        context.streams.print_line(format_policy({"sys/ha-status": ["read"], _PATH: ["create", "update", "sudo"]}))
+        return OK
+    if not context.flags.get_bool("output-curl-string"):
         status = context.call("Error reading the storage format", "GET", "sys/ha-status", is_wrapped=False).data()
         state = status.get("storage_format")
         if state is None:

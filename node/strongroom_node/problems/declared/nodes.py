@@ -398,8 +398,8 @@ UPGRADE_NOT_FINALIZED: Final = ProblemType(
     "upgrade_not_finalized",
     "note",
     "The upgrade can still be rolled back, and features that need storage format {number} wait",
-    'When you no longer need the way back, run "strongroom operator finalize-upgrade -yes" (needs create, update and'
-    " sudo on sys/storage/finalize-upgrade). This cannot be undone.",
+    'When you no longer need the way back, run "strongroom operator finalize-upgrade -yes" (needs read on'
+    " sys/ha-status; create, update and sudo on sys/storage/finalize-upgrade). This cannot be undone.",
     None,
     delay_seconds=3600.0,
 )
