@@ -1,5 +1,6 @@
 """Upgrades of the format that all nodes can read."""
 
+import asyncio
 import json
 from types import SimpleNamespace
 
@@ -9,12 +10,18 @@ from support.harness.polling import wait_until
 from support.servers.databases.standby import create_database
 
 from strongroom_cluster.database import connector, transfer
+from strongroom_cluster.database.log import DatabaseLog
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import import_state_into_database, require_empty_database
 from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
 from strongroom_cluster.recovery import FORMAT
 from strongroom_cluster.transfer import ExportedState, TransferRejected
 from strongroom_storage.errors import StorageError, StoreCorrupt
+
+
+@pytest.fixture(autouse=True)
+def _skip_format_delay(monkeypatch):
+    monkeypatch.setattr("strongroom_cluster.database.store.FORMAT_DELAY_SECONDS", 0.0)
 
 
 @pytest.fixture
@@ -30,7 +37,11 @@ async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
 
 
 async def is_upgrade_rejected(store, node_ids: list[str]) -> bool:
-    return not await store._database.upgrade_format(node_ids, LATEST_FORMAT + 1)
+    session = await store._database.open()
+    try:
+        return not await store._database.upgrade_format(session, node_ids, LATEST_FORMAT + 1)
+    finally:
+        session.terminate()
 
 
 async def test_format_is_raised_once_every_node_supports_it(isolated_harness: DatabaseHarness, monkeypatch):
@@ -113,3 +124,34 @@ async def test_rejected_start_leaves_the_local_copy_usable_by_its_former_release
         await isolated_harness.start("new")
     (marker,) = (isolated_harness.folder / "new").glob("*/state")
     assert json.loads(marker.read_bytes())["format"] == FORMAT
+
+
+async def test_start_is_rejected_if_an_older_node_reconnects_just_after_it(isolated_harness, monkeypatch):
+    harness = isolated_harness
+    await require_empty_database(DatabaseSettings("import", "127.0.0.1", 0, "127.0.0.1:1", harness.build_dialect()))
+    await harness.sql(f"UPDATE {{lead}} SET format = {PREVIOUS_FORMAT - 1}")
+    monkeypatch.setattr("strongroom_cluster.database.store.FORMAT_DELAY_SECONDS", 3.0)
+    monkeypatch.setattr("strongroom_cluster.database.store.FORMAT_RETRY_SECONDS", 0.3)
+    caught_up = asyncio.Event()
+    start_log = DatabaseLog.start
+
+    async def start_log_and_report(log):
+        await start_log(log)
+        caught_up.set()
+
+    monkeypatch.setattr(DatabaseLog, "start", start_log_and_report)
+    start = asyncio.create_task(harness.start("new"))
+    await caught_up.wait()
+    await asyncio.wait([start], timeout=0.5)
+    old_dialect = harness.build_dialect()
+    old_session = await old_dialect.connect(0, "old")
+    try:
+        await old_session.create_tables(PREVIOUS_FORMAT - 1)
+        await old_session.register(PREVIOUS_FORMAT - 1)
+        await old_session.claim_node_id()
+        with pytest.raises(StorageError, match="stop all nodes"):
+            await start
+    finally:
+        old_session.terminate()
+        await old_dialect.close()
+    assert await read_format(harness) == PREVIOUS_FORMAT - 1
