@@ -386,6 +386,19 @@ def test_members_prints_the_same_table_as_vault(strongroom, vault: FakeVault) ->
     )
 
 
+@pytest.mark.parametrize(
+    ("version", "rollback"), [("2", "possible to the older version"), ("1", "not possible"), ("", "not possible")]
+)
+def test_members_reports_rollback_while_the_active_node_is_older(strongroom, vault, version, rollback) -> None:
+    nodes = [
+        {"node_id": "a", "safe_to_stop": True, "version": "1", "active_node": True},
+        {"node_id": "b", "safe_to_stop": True, "version": version},
+    ]
+    storage_format = {"current": 8, "latest": 8, "waiting_for": [], "rollback_possible": False}
+    vault.add_response("GET", "sys/ha-status", {"nodes": nodes, "storage_format": storage_format})
+    assert f"Rollback: {rollback} (" in strongroom("operator", "members", is_terminal=True).out
+
+
 @pytest.mark.parametrize(("current", "rollback"), [(8, "possible to 0.9.0"), (9, "not possible")])
 def test_members_reports_rollback_and_nodes_that_can_stop(strongroom, vault: FakeVault, current, rollback) -> None:
     nodes = [{"node_id": name, "safe_to_stop": name == "b"} for name in "ab"]

@@ -74,7 +74,7 @@ def _list_members(context: Context) -> int:
     if storage_format and members:  # as columns, because scripts take every line for a node
         columns |= {"Safe To Stop": "", "Rollback": ""}
         for row, node in zip(rows, members, strict=True):
-            row.extend((format_go_value(node["safe_to_stop"]), _format_rollback(storage_format)))
+            row.extend((format_go_value(node["safe_to_stop"]), _format_rollback(storage_format, members)))
     if any(node.get("conditions") for node in members):
         columns["Conditions"] = ""
         for row, node in zip(rows, members, strict=True):
@@ -115,10 +115,12 @@ def _warn_of_unhealthy_nodes(context: Context, members: list[dict[str, Any]], st
         context.streams.print_stderr(f"WARNING! {'; '.join(findings)}.\n{remedy}\n")
 
 
-def _format_rollback(storage_format: dict[str, Any]) -> str:
-    return (
-        f"possible to {storage_format['rollback_version']}" if storage_format["rollback_possible"] else "not possible"
-    )
+def _format_rollback(storage_format: dict[str, Any], members: list[dict[str, Any]]) -> str:
+    """Describe the way back. Until it is upgraded itself, the active node reports on the upgrade before this one."""
+    if storage_format["rollback_possible"]:
+        return f"possible to {storage_format['rollback_version']}"
+    versions = {node["version"] for node in members if node.get("version")}
+    return "possible to the older version" if len(versions) > 1 else "not possible"
 
 
 def _print_upgrade_status(
@@ -127,7 +129,7 @@ def _print_upgrade_status(
     if not storage_format:
         return
     current = storage_format["current"]
-    lines = ["", f"Rollback: {_format_rollback(storage_format)} (storage format {current})"]
+    lines = ["", f"Rollback: {_format_rollback(storage_format, members)} (storage format {current})"]
     if storage_format["waiting_for"]:
         lines.append(f"Format {storage_format['latest']} waits for: {', '.join(storage_format['waiting_for'])}")
     elif current < storage_format["latest"]:

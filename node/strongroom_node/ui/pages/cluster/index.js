@@ -61,7 +61,10 @@ function Nodes({ nodes, isStale }, can) {
 function Maintenance({ nodes, storageFormat: format }) {
 	const safe = nodes.filter((node) => node.safe_to_stop).map((node) => node.name);
 	const Line = (label, text) => h("p", null, h("strong", null, label), `: ${text}`);
-	const rollback = format.rollback_possible ? `possible to ${format.rollback_version}` : "not possible";
+	// Until it is upgraded itself, the active node reports on the upgrade before this one.
+	const isMixed = new Set(nodes.map((node) => node.version).filter(Boolean)).size > 1;
+	const target = format.rollback_possible ? format.rollback_version : isMixed && "the older version";
+	const rollback = target ? `possible to ${target}` : "not possible";
 	return Section(
 		{ title: "Maintenance" },
 		cluster.autopilot && Line("Failure tolerance", describeTolerance()),
