@@ -4,6 +4,9 @@ import json
 
 import pytest
 
+from strongroom_cluster.formats import PREVIOUS_RELEASE
+from strongroom_node.cli.roll.members import RELEASE_MIN
+
 PATH = "sys/storage/finalize-upgrade"
 HELD = {"current": 8, "latest": 9, "rollback_possible": True, "rollback_version": "0.9.0", "waiting_for": []}
 FINAL = HELD | {"current": 9, "rollback_possible": False, "rollback_version": None}
@@ -47,3 +50,8 @@ def test_output_policy_allows_the_plan_and_the_write(strongroom):
     policy = strongroom("operator", "finalize-upgrade", "-output-policy").out
     assert 'path "sys/ha-status" {\n  capabilities = ["read"]' in policy
     assert f'path "{PATH}" {{\n  capabilities = ["create", "update", "sudo"]' in policy
+
+
+def test_cli_and_server_agree_on_the_previous_release():
+    """The CLI imports no server code, so it has a copy of the number."""
+    assert RELEASE_MIN == PREVIOUS_RELEASE
