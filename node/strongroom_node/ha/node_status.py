@@ -168,10 +168,6 @@ class StatusTracker:
         """Return this node's status, or another node's recent one."""
         return self.read_status() if node_id == self.node_id else self.find_recent_status(node_id)
 
-    def is_lagging(self, node_id: str, seconds_max: float) -> bool:
-        """Return whether a node's latest echo lacked an entry that this node had applied over `seconds_max` before."""
-        return bool((self.describe(node_id)["lag_seconds"] or 0) > seconds_max)
-
     def list_peer_reports(self) -> dict[str, NodeReport]:
         """Return the latest health of each other node."""
         node_ids = {*self._echoes, *self._peer_reports} - {self.node_id}

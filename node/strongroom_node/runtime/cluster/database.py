@@ -261,10 +261,8 @@ class DatabaseCoordination:
         return [name for name in self.list_voters() if name == self._member.node_id or self._is_responsive(name)]
 
     def _is_responsive(self, node_id: str) -> bool:
-        statuses = self._member.statuses
-        return statuses.find_recent_status(
-            node_id, 2 * ECHO_INTERVAL_SECONDS
-        ) is not None and self._store.peer_connections.has_connection_from(node_id)
+        status = self._member.statuses.find_recent_status(node_id, 2 * ECHO_INTERVAL_SECONDS)
+        return status is not None and self._store.peer_connections.has_connection_from(node_id)
 
     def find_replicated_index(self, node_id: str) -> int:  # noqa: ARG002
         """Return 0: standbys acknowledge nothing."""
