@@ -4,14 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.membership import (
     Members,
     MembershipChangeRejected,
     MembersInvalid,
     decode_members,
     encode_members,
-    find_common_format,
     require_single_change,
 )
 from strongroom_storage import codec
@@ -73,12 +71,3 @@ def test_change_cannot_lower_the_quorum_recovery_generation_or_the_format_versio
     require_single_change(THREE, newer)
     with pytest.raises(MembershipChangeRejected):
         require_single_change(newer, THREE)
-
-
-@pytest.mark.parametrize("name", ["b", "d"], ids=["voter", "learner"])
-def test_format_is_not_raised_while_a_member_is_disconnected_or_older(name) -> None:
-    others = dict.fromkeys({"b", "c", "d"} - {name}, LATEST_FORMAT)
-    assert find_common_format(THREE, "a", others) == OLDEST_FORMAT
-    assert find_common_format(THREE, "a", {**others, name: LATEST_FORMAT - 1}) == LATEST_FORMAT - 1
-    assert find_common_format(THREE, "a", {**others, name: LATEST_FORMAT}) == LATEST_FORMAT
-    assert find_common_format(replace(THREE, format=LATEST_FORMAT), "a", others) == LATEST_FORMAT

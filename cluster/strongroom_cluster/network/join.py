@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import OLDEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.membership import MEMBERS_MAX, Members, decode_members, encode_members
 from strongroom_cluster.network.tcp_ports import parse_port
 from strongroom_cluster.tls.credentials import NodeCredentials
@@ -80,7 +80,7 @@ class JoinCandidate:
     node_id: str
     address: str  # host:port of its cluster listener
     non_voter: bool = False
-    max_format: int = OLDEST_FORMAT
+    max_format: int = LATEST_FORMAT
 
 
 @dataclass(frozen=True, slots=True)

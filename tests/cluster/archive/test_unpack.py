@@ -205,7 +205,7 @@ async def test_modified_archive_is_rejected_without_force(stage):
 async def test_archive_with_a_newer_format_is_rejected_until_all_nodes_are_upgraded(stage):
     store = await create_store()
     newer = build_archive(store, version=LATEST_FORMAT)
-    with pytest.raises(ArchiveInvalid, match="upgrade all of them first"):
+    with pytest.raises(ArchiveInvalid, match="operator finalize-upgrade"):
         stage.unpack(newer, format=OLDEST_FORMAT)
     assert stage.unpack(newer).contents.format == LATEST_FORMAT
     assert stage.unpack(build_archive(store), format=OLDEST_FORMAT).contents.format == OLDEST_FORMAT
@@ -363,7 +363,7 @@ async def test_archive_whose_state_has_another_term_than_its_metadata_is_rejecte
 
 async def test_force_does_not_restore_a_format_that_some_nodes_cannot_read(stage):
     data = build_archive(await create_store(), version=LATEST_FORMAT)
-    with pytest.raises(ArchiveInvalid, match="upgrade all of them first"):
+    with pytest.raises(ArchiveInvalid, match="operator finalize-upgrade"):
         stage.unpack(data, format=LATEST_FORMAT - 1, is_forced=True)
 
 

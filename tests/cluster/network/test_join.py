@@ -271,7 +271,7 @@ def test_join_is_rejected_for_an_existing_voter_a_duplicate_address_an_older_ver
     upgraded = replace(MEMBERS, format=2)
     require_admissible(upgraded, replace(CANDIDATE, max_format=2))
     with pytest.raises(JoinRejected, match="older version"):
-        require_admissible(upgraded, CANDIDATE)
+        require_admissible(upgraded, replace(CANDIDATE, max_format=1))
     full = Members({f"m{number}": f"10.0.1.{number}:1" for number in range(64)})
     with pytest.raises(JoinRejected, match="64"):
         require_admissible(full, CANDIDATE)

@@ -63,3 +63,5 @@ def test_leader_keeps_the_format_although_all_members_read_a_later_one() -> None
     assert leader.configuration.members.format == PREVIOUS_FORMAT
     leader.on_disconnected(first)
     assert leader.configuration.list_members_below_format(later) == [first]
+    leader.configuration.members = leader.configuration.members.with_learner("learner", "h:9")
+    assert leader.configuration.list_members_below_format(later) == ["learner", first]

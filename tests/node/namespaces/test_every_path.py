@@ -38,7 +38,7 @@ ROOT_ONLY = (
     r"|events/(recording|webhooks.*)|plugins/(pins|reload).*"
     r"|quotas/(config|rate-limit.*)|decode-token|drill.*|ha-status|host-info|in-flight-req|key-status|metrics|monitor"
     r"|problems.*|roll-lock"
-    r"|replication/.*|step-down|sync/config|takeover.*|undo/snapshot|version-history"
+    r"|replication/.*|step-down|storage/finalize-upgrade|sync/config|takeover.*|undo/snapshot|version-history"
 )
 """The paths of `sys/` that concern a node, the cluster, its keys or its audit log."""
 

@@ -45,7 +45,8 @@ SUDO = """
     replication/dr/secondary/enable:update revoke-force/{prefix+}:update revoke-prefix/{prefix+}:update
     roll-lock:read,update,delete
     rotate/keyring:update rotate:update seal-change/init:read,update,delete seal-change/update:update seal:update
-    step-down:update storage/raft/authority:read,update storage/raft/snapshot-auto/config/{name}:read,update,delete
+    step-down:update storage/finalize-upgrade:update
+    storage/raft/authority:read,update storage/raft/snapshot-auto/config/{name}:read,update,delete
     storage/raft/snapshot-auto/config:list storage/raft/snapshot-auto/status/{name}:read storage/raft/verify:read,update
     takeover/activate/{mount+}:update takeover/catch-up/plan:update takeover/catch-up:update
     takeover/try/{mount+}:update

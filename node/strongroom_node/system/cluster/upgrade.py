@@ -8,8 +8,9 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.ha.upgrade import describe_storage_format
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 
@@ -41,6 +42,7 @@ PATHS = (
         sudo=True,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT | OnSecondary.OPERATION_TOKEN,
+        reaches=(Equivalent(Operation.UPDATE, "storage/raft/remove-peer"),),  # both decide which nodes can be members
         help="Raise the storage format after an upgrade, which can then no longer be rolled back.",
     ),
 )

@@ -96,7 +96,7 @@ const SourceFields = (state, mounts) => [
 
 async function createGroup(body, { accessor, externalName }) {
 	if (!body.name) throw new Error("The name cannot be blank.");
-	// A write would change the group that has this name. An older server would also take another group's alias.
+	// A write would change the group that has this name. Release 0.9.0 would also take another group's alias.
 	await requireUnchanged(() => read(`identity/group/name/${body.name}`), null, body.name);
 	const name = externalName.trim();
 	const owner = accessor && (await write(LOOKUP, { alias_name: name, alias_mount_accessor: accessor })).data;
