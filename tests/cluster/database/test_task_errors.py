@@ -34,18 +34,23 @@ async def test_connection_that_is_closed_between_two_steps_of_a_query_is_unreach
     await asyncio.sleep(0)  # let the transport close
 
 
-async def test_unexpected_error_while_releasing_the_leadership_stops_the_node(harness, monkeypatch):
+async def test_unexpected_error_while_releasing_the_leadership_closes_its_session_and_stops_the_node(
+    harness, monkeypatch
+):
     error = RuntimeError("a bug")
+    sessions = []
 
     async def fail(session, _release):
-        session.terminate()  # a server exits after this error, but the test's process keeps running
+        sessions.append(session)
         raise error
 
     store = await harness.start("a")
     await harness.leader()
+    await wait_until(lambda: not store.log._leader_lease.uses(store.log._follower.session))
     harness.wrap_operation(monkeypatch, "release", fail)
     await store.log.stop_campaigning()
     assert harness.failures == [error]
+    assert [session.is_open for session in sessions] == [False]
 
 
 async def test_unexpected_error_of_a_proposal_stops_the_node(harness, monkeypatch):
