@@ -39,7 +39,8 @@ _SETTINGS: Final = {
 _DESCRIBE_SERVER: Final = (
     "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[], pg_catalog.current_setting('fsync'),"
     " pg_catalog.current_setting('synchronous_standby_names'), pg_catalog.pg_backend_pid(),"
-    " pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_is_in_recovery()"
+    " pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_is_in_recovery(),"
+    " pg_catalog.pg_postmaster_start_time()"
 )
 _PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
 _SELECT_BACKEND_PID: Final = "SELECT pg_catalog.pg_backend_pid()"
@@ -64,6 +65,7 @@ class PostgresqlConnection:
         """The search path that the role or the URL gave the session, before `connect` overrode it."""
         self.fsync = self.standby_names = ""  # the server's settings at login
         self.backend_pid = 0
+        self.started_at = ""  # the server's start, to the microsecond
         self._connection = connection
         self._warning = ""
         self._lock = asyncio.Lock()
@@ -162,7 +164,8 @@ async def connect(address: DatabaseAddress, server: tuple[str, int], application
     session = await _log_in(address, server, application_name, max_cached_statement_lifetime=0)
     try:
         (row,) = await session.query(_DESCRIBE_SERVER)
-        session.schemas, session.fsync, session.standby_names, session.backend_pid, read_only, is_replica = row
+        session.schemas, session.fsync, session.standby_names, session.backend_pid, read_only, is_replica, start = row
+        session.started_at = str(start)
         await session.query(_PIN_SEARCH_PATH)
         await session.query(_APPLY_SETTINGS, list(_SETTINGS), list(_SETTINGS.values()))
     except BaseException:

@@ -8,7 +8,7 @@ from support.harness.polling import wait_until
 from support.servers.databases.administration import PASSWORD
 from support.servers.relay import Relay
 
-from strongroom_cluster.database import connector, log, verifier_state
+from strongroom_cluster.database import connector, log, servers, verifier_state
 from strongroom_cluster.database.port import ABANDONED_SECONDS, DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.errors import ProposalDiskFull
 from strongroom_cluster.health.incidents import Incident
@@ -37,7 +37,7 @@ async def test_nodes_hand_over_and_serve_after_the_password_has_changed(harness,
         (DatabaseUnreachable("connection refused"), [600]),
     ],
 )
-async def test_only_logins_that_reach_the_server_back_off(monkeypatch, error, logins):
+async def test_only_logins_that_reach_the_server_back_off(monkeypatch, tmp_path, error, logins):
     class Dialect:
         server_count = 1
         login_count = 0
@@ -51,8 +51,8 @@ async def test_only_logins_that_reach_the_server_back_off(monkeypatch, error, lo
             raise error
 
     dialect = Dialect()
-    monkeypatch.setattr(connector, "time", dialect)
-    database = connector.DatabaseConnector(dialect, pytest.fail, "a")
+    monkeypatch.setattr(servers, "time", dialect)
+    database = connector.DatabaseConnector(dialect, pytest.fail, "a", tmp_path / "timeline")
     for _ in range(600):
         dialect.now += 0.1
         with pytest.raises(type(error), match=str(error)):
@@ -61,7 +61,7 @@ async def test_only_logins_that_reach_the_server_back_off(monkeypatch, error, lo
 
 
 @pytest.mark.parametrize("incident", [Incident.BLOCKED, Incident.UNREACHABLE])
-async def test_tasks_that_reconnect_together_share_one_failed_login(incident):
+async def test_tasks_that_reconnect_together_share_one_failed_login(tmp_path, incident):
     class Dialect:
         server_count = 2
 
@@ -72,7 +72,7 @@ async def test_tasks_that_reconnect_together_share_one_failed_login(incident):
             raise DatabaseUnreachable("no session", incident)
 
     logins = []
-    database = connector.DatabaseConnector(Dialect(), pytest.fail, "a")
+    database = connector.DatabaseConnector(Dialect(), pytest.fail, "a", tmp_path / "timeline")
     errors = await asyncio.gather(*(database.open() for _ in range(3)), return_exceptions=True)
     assert [error.incident for error in errors] == [incident] * 3
     assert logins == [0, 1]

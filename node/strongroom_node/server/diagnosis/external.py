@@ -6,7 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
-from strongroom_cluster.database.port import DatabaseDialect, DatabaseRejected, DatabaseUnreachable
+from strongroom_cluster.database.port import DatabaseDialect, DatabaseSplit
+from strongroom_cluster.database.servers import Logins
 from strongroom_cluster.errors import ClusterError
 from strongroom_node.config.addresses import API_PORT
 from strongroom_node.config.report import ConfigInvalid
@@ -64,6 +65,9 @@ def check_database(config: ServerConfig) -> Iterator[Finding]:
         return
     try:
         durability_risks = asyncio.run(_probe_database_servers(build_dialect(storage.settings)))
+    except DatabaseSplit as error:
+        yield failure("database", str(error), "Leave only one writable server in connection_url.")
+        return
     except ClusterError as error:
         grants = f"deploy/{storage.type}/grants.sql"
         yield failure(
@@ -77,20 +81,13 @@ def check_database(config: ServerConfig) -> Iterator[Finding]:
 
 
 async def _probe_database_servers(dialect: DatabaseDialect) -> Sequence[str]:
-    """Connect to the first usable database server, and return warnings about its settings that can lose writes.
+    """Connect to every database server, and return warnings about the primary's settings that can lose writes.
 
-    Raises DatabaseUnreachable if no server is usable.
+    Raises DatabaseUnreachable or DatabaseRejected unless exactly one server can commit.
     """
-    reasons = []
-    for server in range(dialect.server_count):
-        try:
-            session = await dialect.connect(server, "diagnose")
-        except (DatabaseUnreachable, DatabaseRejected) as error:
-            reasons.append(str(error))
-        else:
-            session.terminate()
-            return session.durability_risks
-    raise DatabaseUnreachable("; ".join(reasons))
+    with Logins(lambda server: dialect.connect(server, "diagnose")) as logins:
+        await logins.attempt(range(dialect.server_count))
+        return logins.sessions[logins.select_only_server()].durability_risks
 
 
 def check_seal(config: ServerConfig) -> Iterator[Finding]:
