@@ -187,10 +187,10 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "the database lacks writes that a node has applied", runbook: runbooks/StrongroomDatabaseDiverged.md}
       - alert: StrongroomDatabaseSplit
-        expr: vault_problems{code=~"database_split"} > 0
+        expr: vault_problems{code=~"database_split|database_former_primary|database_second_server"} > 0
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "the nodes use two database servers", runbook: runbooks/StrongroomDatabaseSplit.md}
+        annotations: {summary: "a database server other than the primary accepts writes", runbook: runbooks/StrongroomDatabaseSplit.md}
       - alert: StrongroomDatabaseFailing
         expr: vault_problems{code=~"database_full|database_log_incomplete|database_login_rejected"} > 0
         labels: {severity: critical}

@@ -29,6 +29,7 @@ WITHOUT_COMMAND = {
     # The repair is to another program, or to its files.
     *("log_blocked", "audit_device_failing", "audit_rotation_failing", "audit_undelivered"),
     *("database_full", "database_split", "database_log_repaired", "database_entries_restored"),
+    "database_former_primary",
     # It ends by itself.
     "site_unconfirmed",
 }

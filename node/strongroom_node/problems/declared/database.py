@@ -14,14 +14,36 @@ DATABASE_DIVERGED: Final = ProblemType(
     ' the nodes again. To keep such a copy, stop all nodes, and load it into new tables with "strongroom operator'
     ' migrate -config=FILE" (needs no token).',
     Alert("StrongroomDatabaseDiverged", "the database lacks writes that a node has applied", duration="30s"),
+    causes=("database_split", "database_former_primary"),
 )
 
 DATABASE_SPLIT: Final = ProblemType(
     "database_split",
     "critical",
-    "This node uses another database server than the active node, so two servers accept writes",
-    "Stop the server that is not the primary, or make it read-only. Its nodes then find the primary.",
-    Alert("StrongroomDatabaseSplit", "the nodes use two database servers", duration="30s"),
+    "Several database servers accept writes, so this node waits, or uses another one than the active node",
+    "Stop the server that is not this cluster's primary. If it must keep running, remove it from the storage stanza,"
+    " and restart the nodes. Keep their directories. A waiting node's log names the servers.",
+    Alert("StrongroomDatabaseSplit", "a database server other than the primary accepts writes", duration="30s"),
+)
+
+DATABASE_FORMER_PRIMARY: Final = ProblemType(
+    "database_former_primary",
+    "critical",
+    "The only database server that accepts writes is a former primary, so this node serves no requests",
+    "Start the current primary, or restore this node's route to it, and stop the former one. Do not restart the nodes."
+    " If the current primary is lost, the runbook shows how to return to the former one.",
+    DATABASE_SPLIT.alert,
+)
+
+DATABASE_SECOND_SERVER: Final = ProblemType(
+    "database_second_server",
+    "warning",
+    "Several database servers accept writes, so this node may not serve after its own or the primary's next restart",
+    "If the other server is a former primary, stop it, and rejoin it as a replica. If it is a copy or belongs to"
+    ' another cluster, remove it from connection_url, and restart the nodes one at a time with "systemctl restart'
+    ' strongroom" as root.',
+    DATABASE_SPLIT.alert,
+    blocks_restart=True,
 )
 
 DATABASE_FULL: Final = ProblemType(

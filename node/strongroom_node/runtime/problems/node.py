@@ -43,6 +43,12 @@ _TYPES_BY_INCIDENT: Final = {
     Incident.ENTRIES_RESTORED: database.DATABASE_ENTRIES_RESTORED,
     Incident.LOG_INCOMPLETE: database.DATABASE_LOG_INCOMPLETE,
     Incident.LOG_REPAIRED: database.DATABASE_LOG_REPAIRED,
+    Incident.SECOND_SERVER: database.DATABASE_SECOND_SERVER,
+}
+
+_TYPES_BY_OUTAGE_CAUSE: Final = {
+    Incident.SPLIT.value: database.DATABASE_SPLIT,
+    Incident.FORMER_PRIMARY.value: database.DATABASE_FORMER_PRIMARY,
 }
 
 CLEAN_RESTARTS_MIN: Final = 5
@@ -102,10 +108,16 @@ def _locate_missing_writes(core: Core) -> str:
 
 
 def check_database(member: ClusterMember) -> Iterator[Problem]:
-    """Report what a database storage has recently rejected or lost."""
+    """Report what a database storage has recently rejected or lost, and a server that this node will not use."""
+    yield from _report_wrong_server(member)
     for incident, detail in member.coordination.list_incidents().items():
         if incident in _TYPES_BY_INCIDENT:
             yield _TYPES_BY_INCIDENT[incident].report(detail)
+
+
+def _report_wrong_server(member: ClusterMember) -> list[Problem]:
+    problem_type = _TYPES_BY_OUTAGE_CAUSE.get(member.coordination.outage_cause)
+    return [] if problem_type is None else [problem_type.report()]
 
 
 def check_restarts(member: ClusterMember) -> Iterator[Problem]:
@@ -211,12 +223,10 @@ def _list_public_problems(core: Core) -> list[Problem]:
         return [nodes.NODE_NOT_INITIALIZED.report()]
     if core.seal_manager.is_sealed:  # critical for the clients of this node, whatever the state of the others
         return order_problems([*problems, replace(nodes.NODE_SEALED.report(), severity="critical")])
-    if (
-        not isinstance(core.cluster, ClusterMember)
-        or core.cluster.conflict
-        or Condition.DATABASE_DIVERGED in conditions
-    ):
+    if not isinstance(core.cluster, ClusterMember) or core.cluster.conflict:
         return order_problems(problems)
+    if (wrong_server := _report_wrong_server(core.cluster)) or Condition.DATABASE_DIVERGED in conditions:
+        return order_problems([*wrong_server, *problems])
     status = core.build_leader_status()
     voters = status.get("raft_voters", 0)
     reachable = status.get("raft_reachable_voters", 0)
