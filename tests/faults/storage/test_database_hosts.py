@@ -10,7 +10,7 @@ from support.harness.clusters.database_cluster import format_stanza, running_dat
 from support.harness.polling import wait_for
 from support.servers import released
 from support.servers.databases.administration import PostgresPair, create_account
-from support.servers.server import BINARY
+from support.servers.server import BINARY, ServerDidNotStart
 
 pytestmark = pytest.mark.slow
 
@@ -30,7 +30,9 @@ def site(request, tmp_path):
         cluster = closing.enter_context(running_database_cluster(tmp_path, url, binary=binary))
         wait_for(lambda: len(list_members(cluster)) == 3)
         cluster.binary = BINARY
-        yield SimpleNamespace(pair=pair, cluster=cluster, former_primary_url=account.url)
+        yield SimpleNamespace(
+            pair=pair, cluster=cluster, former_primary_url=account.url, is_previous_release=bool(commit)
+        )
 
 
 def write(cluster, state):
@@ -54,19 +56,38 @@ def fail_over_and_start_former_primary(site):
 
 
 @pytest.mark.parametrize(
-    ("site", "keeps_copy"), [(None, True), (None, False), (released.PREVIOUS, False)], indirect=["site"]
+    ("site", "keeps_copy"), [(None, True), (None, False), (released.PREVIOUS, True)], indirect=["site"]
 )
-def test_restarted_node_finds_the_primary_while_the_former_one_runs(site, keeps_copy):
+def test_restarted_node_starts_beside_the_former_primary_only_if_it_has_the_timeline(site, keeps_copy):
     cluster = site.cluster
     node = fail_over_and_start_former_primary(site)
     if not keeps_copy:
         shutil.rmtree(node.data / "postgresql")
+    if site.is_previous_release or not keeps_copy:
+        with pytest.raises(ServerDidNotStart, match="accept writes"):
+            cluster.start(node)
+        site.pair.primary.stop()
     start_and_unseal(cluster, node)
     assert cluster.root(node, "GET", SECRET).data == {"state": "new"}
     assert sorted(map(cluster.health, cluster)) == [200, 429, 429]
     cluster.activate(node)
     write(cluster, "later")
     assert [cluster.root(each, "GET", SECRET).data for each in cluster] == [{"state": "later"}] * 3
+
+
+@pytest.mark.parametrize("site", [released.PREVIOUS], indirect=True)
+def test_cluster_survives_a_failover_during_its_upgrade(site):
+    cluster = site.cluster
+    for number, node in enumerate(cluster):
+        cluster.stop(node)
+        start_and_unseal(cluster, node)
+        write(cluster, number)
+        if number == 0:
+            site.pair.primary.crash()
+            site.pair.replica.promote()
+        for each in cluster:
+            cluster.wait(lambda each=each: each.request("GET", SECRET, token=cluster.token).status == 200, "a read")
+            assert cluster.root(each, "GET", SECRET).data == {"state": number}
 
 
 def test_empty_node_that_reaches_only_the_former_primary_does_not_serve_and_says_why(site):

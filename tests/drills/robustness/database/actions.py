@@ -100,14 +100,24 @@ class PostgresActions(DatabaseActions):
     _site: PostgresSite
 
     def run_returning_primary(self, _node: Node) -> None:
-        """After a failover, start the former primary as it was: writable, and waiting for no standby."""
+        """After a failover, start the former primary as it was: writable, and waiting for no standby.
+
+        The new primary then restarts while the former one still looks like a replica that lags.
+        """
         site = self._site
         self._fail_over_to_lagging_replica()
         site.database.replica.start()
+        former_index = site.database.read_replica_index()
+        site.database.primary.stop()
+        time.sleep(SWITCHOVER_SECONDS)
+        site.database.primary.start()
+        self._traffic.wait_until_served()
         site.database.list_replica_first()
         site.storage = site.database.format_stanza()
         for node in site:
             self._restart_and_write(node)
+        if site.database.read_replica_index() != former_index:
+            raise Violation("a node has written to the former primary")
         site.database.rebuild_replica()
 
     def run_start_poolers(self, _node: Node) -> None:
