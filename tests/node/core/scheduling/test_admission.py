@@ -118,6 +118,20 @@ async def test_capacity_goes_to_clients_that_still_wait(load):
     assert process.rejections["timeout"] > 0
 
 
+@pytest.mark.parametrize("batch", [10, 300])
+async def test_caller_below_the_capacity_is_not_rejected_for_cancelling_requests(batch):
+    """Each batch takes 0.9 s of every second, and a third of its requests are cancelled after 0.3 s."""
+    process = Process(0.9 / batch)
+    for second in range(10):
+        process.now = second
+        tasks = process.send(batch)
+        while process.now < second + 0.3:
+            await asyncio.sleep(0)
+        for task in tasks[::3]:
+            abandon_task(task)
+        assert all(await asyncio.gather(*tasks))
+
+
 async def test_quota_requests_never_expire():
     process = Process(0.03)
     await offer_load(process, 3, path="sys/quotas/rate-limit/a")

@@ -13,8 +13,8 @@ import trustme
 from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.server import handshakes
-from strongroom_node.http.server.backlog import CLIENT_RETENTION_SECONDS, RETENTION_SECONDS
 from strongroom_node.http.server.handshakes import GROUPS_PER_ADDRESS_MAX, HandshakeQueue
+from strongroom_node.http.server.overload_detector import CLIENT_RETENTION_SECONDS, RETENTION_SECONDS
 from strongroom_node.http.settings import ProxyProtocol, Timeouts, TLSSettings
 
 
@@ -32,11 +32,10 @@ class Sockets:
         self.now = self.cpu_seconds = 0.0
         self.started = []
         self.rejections = Counter()
-        self.lost_sockets = Counter()
         self.queue = HandshakeQueue(
             lambda client, _peer, _group: self.started.append(client),
             lambda _queue, reason: self.rejections.update([reason]),
-            lambda address: self.lost_sockets.update([address]),
+            lambda _seconds: set(),
             lambda: self.now,
             lambda: self.cpu_seconds,
         )
@@ -351,15 +350,15 @@ async def test_abandoned_request_is_ignored_if_its_address_no_longer_waits(socke
     sockets.add()
     await sockets.drain()
     sockets.queue.record_timeout("app", GROUP)
-    assert not sockets.lost_sockets
+    assert not sockets.queue._detectors
 
 
-@pytest.mark.parametrize(("backlog_seconds", "count"), [(0.24, 0), (0.26, 1)])
-async def test_abandoned_socket_is_reported_as_lost_only_in_a_backlog(sockets, backlog_seconds, count):
+@pytest.mark.parametrize(("backlog_seconds", "has_backlog"), [(0.24, False), (0.26, True)])
+async def test_abandoned_socket_shows_a_backlog_only_after_a_wait(sockets, backlog_seconds, has_backlog):
     sockets.add(has_left=True)
     sockets.now += backlog_seconds
     await sockets.drain()
-    assert sockets.lost_sockets.total() == count
+    assert sockets.queue._detectors[GROUP].has_backlog == has_backlog
 
 
 async def start_overload(sockets):
@@ -394,7 +393,6 @@ async def test_surplus_dials_of_an_overloaded_program_are_closed_on_arrival(sock
     await sockets.drain()
     assert set(others) <= set(sockets.started)
     assert len(set(dials) & set(sockets.started)) >= handshakes.LIGHT_SOCKETS_MAX - 1
-    assert sockets.lost_sockets.keys() == {"app"}
 
 
 async def test_overloading_address_may_always_have_one_waiting_socket(sockets):
