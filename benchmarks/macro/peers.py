@@ -37,7 +37,7 @@ listener "tcp" {{
   cluster_address = "127.0.0.1:{cluster_port}"
   tls_cert_file   = "{certificate}"
   tls_key_file    = "{certificate}"
-  {limits}
+  {settings}
 }}
 """
 OPENBAO_LIMITS = "max_request_json_strings = 10000"
@@ -175,6 +175,7 @@ def running_peer(
     database_url: str = "",
     *,
     storage_settings: Mapping[str, str] | None = None,
+    tls_listener_settings: str = "",
     prepare_node: Callable[[Node], None] = lambda _node: None,
 ) -> Iterator[Peer]:
     """Run a provisioned server or cluster for the duration of the block.
@@ -187,6 +188,7 @@ def running_peer(
         configuration += f'\naudit_file_dirs = ["{folder}"]\n'
     if name == THEIRS:
         configuration += "\nunsafe_allow_api_audit_creation = true\n"
+        tls_listener_settings += f"\n{OPENBAO_LIMITS}"
     options = {"binary": find_binary(name), "autopilot": AUTOPILOT, "extra": configuration}
     if database_url:
         cluster = Cluster(folder, nodes, storage=format_stanza(database_url, **(storage_settings or {})), **options)
@@ -198,7 +200,7 @@ def running_peer(
     for node in cluster:
         prepare_node(node)
     ca = trustme.CA()
-    ports = {node.name: _listen_with_tls(node, ca, OPENBAO_LIMITS if name == THEIRS else "") for node in cluster}
+    ports = {node.name: _listen_with_tls(node, ca, tls_listener_settings) for node in cluster}
     with create_offline_environment() as environment:
         if name != OURS:
             for node in cluster:
@@ -217,11 +219,11 @@ def find_binary(name: str) -> Path:
     return find_program("vault", "vault") if name == VAULT else BINARIES[name]
 
 
-def _listen_with_tls(node: Node, ca: trustme.CA, limits: str) -> int:
+def _listen_with_tls(node: Node, ca: trustme.CA, settings: str) -> int:
     certificate, port = node.folder / "tls.pem", free_port()
     issued = ca.issue_cert(node.host, key_type=trustme.KeyType.ECDSA)
     issued.private_key_and_cert_chain_pem.write_to_path(certificate)
-    node.extra = TLS_LISTENER.format(port=port, cluster_port=free_port(), certificate=certificate, limits=limits)
+    node.extra = TLS_LISTENER.format(port=port, cluster_port=free_port(), certificate=certificate, settings=settings)
     return port
 
 

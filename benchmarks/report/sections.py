@@ -280,11 +280,9 @@ def tabulate_users(method: dict[str, Any], row: dict[str, Any]) -> Table:
 
 
 def report_overload(result: Result) -> list[Part]:
-    lines = [["Requests a second", "server", "capacity", "offered", "served"]]
-    lines += [
-        [row["load"], row["server"], *(f"{row[name]:,.0f}" for name in ("capacity", "offered", "served"))]
-        for row in result["rows"]
-    ]
+    names = ("pair", "capacity", "offered", "served")
+    lines = [["Writes a second", "server", *names]]
+    lines += [[row["load"], row["server"], *(f"{row[name]:,.0f}" for name in names)] for row in result["rows"]]
     return ["`docs/performance.md` has the method of this run, and its machine.", Table(lines)]
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from benchmarks.macro.cost import ROWS, WITH_WORKERS
-from benchmarks.macro.overload import BASELINE
+from benchmarks.macro.overload import describe_method, tabulate_means
 from benchmarks.macro.peers import OURS, THEIRS
 from benchmarks.macro.sizes import describe_point
 from benchmarks.report.sections import Part, Table, describe_conditions
@@ -104,24 +104,10 @@ def build_size_summary(result: Result) -> list[Part]:
 
 def build_overload_summary(result: Result) -> list[Part]:
     """Return the performance page's section on the benchmark `overload`."""
-    method = result["method"]
-    shares: dict[str, list[str]] = {}
-    rows = [row for row in result["rows"] if row["server"] != BASELINE]
-    for row in rows:
-        shares.setdefault(row["load"], []).append(f"{row['served'] / row['capacity']:.0%}")
-    servers = dict.fromkeys(row["server"] for row in rows)
     return [
         "## Overload",
-        (
-            "One Go client sends requests to the active node at a fixed rate, times out after "
-            f"{method['timeout_seconds']:g} s, and does not retry. The three nodes share one CPU with two busy programs. "
-            "A server's capacity is what it completes for 32 clients in a closed loop, so more clients can exceed it. "
-            f"Each figure is the second half of one burst of {method['seconds']} s. "
-            '`make bench B="overload report"` rewrites this table, and needs Go.'
-        ),
-        Table(
-            [["Share of the capacity that is served", *servers], *([load, *cells] for load, cells in shares.items())]
-        ),
+        describe_method(**result["method"]),
+        Table(tabulate_means(result["rows"])),
         "The design page lists the [limits of overload control](design/requests.md#limits-of-overload-control).",
         describe_conditions(result),
     ]

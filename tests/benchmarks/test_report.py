@@ -9,7 +9,13 @@ from benchmarks.macro.cases import AUDITED, PLANS, PRODUCTION
 from benchmarks.macro.rounds import build_row
 from benchmarks.report.run import PAGE, README, as_markdown, replace_generated_part
 from benchmarks.report.sections import STALL_ROWS_SHOWN, build_sections, report_stalls
-from benchmarks.report.summary import build_headline, build_postgresql_summary, build_size_summary, build_summary
+from benchmarks.report.summary import (
+    build_headline,
+    build_overload_summary,
+    build_postgresql_summary,
+    build_size_summary,
+    build_summary,
+)
 from benchmarks.results import PROJECT, describe_machine
 
 
@@ -131,6 +137,20 @@ def test_report_shows_costs_and_failovers_on_postgresql():
     details = render(compare=build_comparison(), postgresql=result)["PostgreSQL storage"]
     assert "| Read, saturated, on the active node | openbao | 300 | 30 |" in details
     assert "| strongroom | 200 | 300 | 5 |" in details
+
+
+def test_report_shows_the_writes_a_second_of_overloaded_clusters():
+    figures = (("Strongroom", 1, 900), ("OpenBao", 1, 0), ("Strongroom", 2, 1300), ("OpenBao", 2, 50))
+    rows = [
+        {"load": "Burst", "server": server, "pair": pair, "capacity": 750, "offered": 1500, "served": served}
+        for server, pair, served in figures
+    ]
+    result = build_result("bbbbbbb", rows=rows, method={"seconds": 24, "pairs": 2})
+    page = replace_generated_part(PAGE.read_text(), build_overload_summary(result))
+    assert "| Writes a second | Offered | Strongroom | OpenBao |" in page
+    assert "| Burst | 1,500 | 1,100 | 25 |" in page
+    details = render(compare=build_comparison(), overload=result)["Overload"]
+    assert "| Burst | Strongroom | 2 | 750 | 1,500 | 1,300 |" in details
 
 
 def test_postgresql_benchmark_lists_its_missed_targets():

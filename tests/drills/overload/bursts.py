@@ -5,9 +5,7 @@ configuration from `deploy/`. Each probe opens a new connection.
 """
 
 import asyncio
-import math
 import re
-import resource
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
@@ -17,13 +15,13 @@ import aiohttp
 from drills.stage import Drill
 from drills.stalls import count_leaderships, list_slow_events
 from drills.tls import add_audited_tls_listeners
-from support.harness.clusters.balancers import HAProxy, running_haproxy
+from support.harness.clusters.balancers import HAProxy
 from support.harness.open_loop.generator import (
     BUSY_PROGRAMS,
-    CLIENT_PREFIX,
     SERVER_PREFIX,
     OpenLoop,
     build_generator,
+    running_balancer,
     slow_down_servers,
 )
 
@@ -34,7 +32,7 @@ RECOVERY_SECONDS_MAX = 15
 TAIL_SECONDS = RECOVERY_SECONDS_MAX + 3
 PROBE_INTERVAL_SECONDS = 0.25
 STORM_LOGINS = 60
-BALANCER_FILES_PER_PROCESS = 2 * 10_000  # see docs/operations/load-balancers.md
+PATIENT_WORKER_SECONDS = 8
 
 SETUP = (
     ("sys/mounts/kv", {"type": "kv"}),
@@ -87,13 +85,8 @@ def count_server_processes(drill: Drill) -> int:
 
 
 def start_balancer(drill: Drill) -> HAProxy:
-    """Start HAProxy. Where one instance may open too few files for the nodes' connections, several share the port."""
-    file_count = count_server_processes(drill) * BALANCER_FILES_PER_PROCESS
-    instances = math.ceil(file_count / resource.getrlimit(resource.RLIMIT_NOFILE)[1])
     endpoints = [f"{node.host}:{node.tls[0]}" for node in drill.cluster]
-    return drill.closing.enter_context(
-        running_haproxy(drill.cluster.folder, endpoints, instances=instances, prefix=CLIENT_PREFIX)
-    )
+    return drill.closing.enter_context(running_balancer(drill.cluster.folder, endpoints, count_server_processes(drill)))
 
 
 async def run_probe(drill: Drill, port: int, name: str, seconds: float) -> Counter[str]:
@@ -135,7 +128,7 @@ async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> int:
     seconds, *probes = await asyncio.gather(
         asyncio.to_thread(load.run, *phases),
         asyncio.to_thread(run_bystander, replace(load, token=drill.cluster.token), burst_end + 5),
-        *(run_probe(drill, load.port, name, burst_end + 5) for name in PROBES),
+        *(run_probe(drill, load.ports[0], name, burst_end + 5) for name in PROBES),
     )
     outcomes = sum(seconds, Counter())
     tail = enumerate(seconds[burst_end:], 1)
@@ -162,6 +155,13 @@ def run_patient_batch(load: OpenLoop, count: float = 0) -> None:
     assert set(outcomes) == {"served"}, f"a batch of patient clients did not complete: {dict(outcomes)}"
 
 
+def run_patient_workers(load: OpenLoop) -> None:
+    """Keep one and a half seconds' work in flight, so that the queue stands although no client times out."""
+    workers = replace(load, closed_loop_clients=round(1.5 * load.measure_capacity()))
+    outcomes = sum(workers.run((PATIENT_WORKER_SECONDS, 0)), Counter())
+    assert set(outcomes) == {"served"}, f"patient workers were not served: {dict(outcomes)}"
+
+
 @contextmanager
 def log_raft_events(drill: Drill) -> Iterator[None]:
     """Log what could explain an election during the block. The end of a node's log shows only its stalls."""
@@ -186,22 +186,25 @@ async def overload_loop(drill: Drill) -> None:
         cluster.root(leader, "POST", path, fields)
     token = cluster.root(leader, "POST", "auth/token/create", {"policies": ["app"]}).body["auth"]["client_token"]
     drill.closing.enter_context(slow_down_servers(count_server_processes(drill)))
-    OpenLoop(program, port, token, "kv/a").measure_capacity()  # a cold cluster's capacity is too low to cause overload
+    OpenLoop(
+        program, [port], token, "kv/a"
+    ).measure_capacity()  # a cold cluster's capacity is too low to cause overload
     leaderships = count_leaderships(drill)
     unserved_count = 0
     with log_raft_events(drill):
         for number in drill.rounds():
             burst = BURSTS[number % len(BURSTS)]
             request = WRITE if burst.is_write else READ
-            load = OpenLoop(program, port, token, *request, addresses=burst.addresses, retries=burst.retries)
+            load = OpenLoop(program, [port], token, *request, addresses=burst.addresses, retries=burst.retries)
             # Retries triple the dials. At the usual capacity, they can keep the generator saturated after the burst.
             # With workers, the CPU already has `PROGRAMS_PER_CPU_MAX` programs, so none is added.
             with slow_down_servers(count_server_processes(drill) + BUSY_PROGRAMS) if burst.retries else nullcontext():
                 unserved_count += await run_burst(drill, load, burst)
         assert unserved_count, "there was no overload, so the drill has shown nothing"
         for request, addresses, count in ((READ, 20, 0), (WRITE, 1, 0), (LOGIN, 1, STORM_LOGINS)):
-            patient_load = OpenLoop(program, port, token, *request, addresses=addresses, timeout=60)
+            patient_load = OpenLoop(program, [port], token, *request, addresses=addresses, timeout=60)
             await asyncio.to_thread(run_patient_batch, patient_load, count)
+        await asyncio.to_thread(run_patient_workers, OpenLoop(program, [port], token, *WRITE, timeout=60))
     assert count_leaderships(drill) == leaderships, "the overload caused an election"
     slow_events = list_slow_events(drill.cluster)
     assert not slow_events, f"a busy node counted as slow: {slow_events}"

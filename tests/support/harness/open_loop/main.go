@@ -1,10 +1,11 @@
 // An open-loop load generator with Go's HTTP client, which Vault's CLI, agent and Terraform provider use.
 //
 // That client dials whenever a request finds no idle connection, and closes the connection of a request that times out.
-// The program reads one JSON job from standard input, and prints the outcomes by the second in which they were due.
+// The program reads one JSON job from standard input, and prints the outcomes of each second.
 package main
 
 import (
+	"context"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -20,20 +21,21 @@ import (
 	"time"
 )
 
-const closedLoopClients = 32
-
 type phase struct {
 	Seconds float64
-	Rate    float64 // 0 selects a closed loop, which measures the capacity
+	Rate    float64 // 0 selects a closed loop
 }
 
+// generator.py describes the fields.
 type job struct {
-	Port                      int
+	Ports                     []int
 	Method, Path, Body, Token string
-	Addresses                 int // 1 uses 127.0.0.1; more use 127.1.x.y
-	ConnectionsMax            int `json:"connections_max"` // of each address; 0 means no limit
-	Retries                   int
-	Timeout                   float64
+	Addresses, Retries        int
+	ConnectionsMax            int  `json:"connections_max"`
+	IdleConnectionsMax        int  `json:"idle_connections_max"`
+	ClosedLoopClients         int  `json:"closed_loop_clients"`
+	CountsCompletions         bool `json:"counts_completions"`
+	Timeout, Deadline         float64
 	Phases                    []phase
 }
 
@@ -46,7 +48,8 @@ func createClient(j job, number int) *http.Client {
 	}
 	return &http.Client{Timeout: toDuration(j.Timeout), Transport: &http.Transport{
 		DialContext:         dialer.DialContext,
-		MaxIdleConnsPerHost: 1024,
+		ForceAttemptHTTP2:   true,
+		MaxIdleConnsPerHost: j.IdleConnectionsMax,
 		MaxConnsPerHost:     j.ConnectionsMax,
 		TLSHandshakeTimeout: 10 * time.Second,
 		// The generator shares a machine with the servers, so it saves the CPU time of verification and of ML-KEM.
@@ -56,9 +59,11 @@ func createClient(j job, number int) *http.Client {
 
 // send retries as Vault's client does: after the response's Retry-After, or otherwise after a growing backoff.
 func send(j job, client *http.Client, number int) string {
+	ctx, cancel := context.WithTimeout(context.Background(), toDuration(j.Deadline))
+	defer cancel()
 	for retry := 0; ; retry++ {
-		outcome, retryAfter := sendOnce(j, client, number)
-		if retry == j.Retries || outcome == "served" {
+		outcome, retryAfter := sendOnce(ctx, j, client, number)
+		if retry == j.Retries || outcome == "served" || ctx.Err() != nil {
 			return outcome
 		}
 		seconds, err := strconv.ParseFloat(retryAfter, 64)
@@ -69,9 +74,10 @@ func send(j job, client *http.Client, number int) string {
 	}
 }
 
-func sendOnce(j job, client *http.Client, number int) (outcome, retryAfter string) {
-	url := fmt.Sprintf("https://127.0.0.1:%d/v1/%s", j.Port, strings.ReplaceAll(j.Path, "{}", fmt.Sprint(number%1000)))
-	request, _ := http.NewRequest(j.Method, url, strings.NewReader(j.Body))
+func sendOnce(ctx context.Context, j job, client *http.Client, number int) (outcome, retryAfter string) {
+	port := j.Ports[number%len(j.Ports)]
+	url := fmt.Sprintf("https://127.0.0.1:%d/v1/%s", port, strings.ReplaceAll(j.Path, "{}", fmt.Sprint(number%1000)))
+	request, _ := http.NewRequestWithContext(ctx, j.Method, url, strings.NewReader(j.Body))
 	request.Header.Set("X-Vault-Token", j.Token)
 	response, err := client.Do(request)
 	if err == nil {
@@ -105,12 +111,7 @@ func main() {
 	var running sync.WaitGroup
 	var seconds []map[string]int
 	start := time.Now()
-	run := func(client, number int, at time.Duration) {
-		// A generator that caught up on requests this late would extend a burst into the next phase.
-		outcome := "not sent"
-		if time.Since(start) < at+toDuration(j.Timeout) {
-			outcome = send(j, clients[client%len(clients)], number)
-		}
+	count := func(outcome string, at time.Duration) {
 		lock.Lock()
 		defer lock.Unlock()
 		for len(seconds) <= int(at.Seconds()) {
@@ -118,12 +119,25 @@ func main() {
 		}
 		seconds[int(at.Seconds())][outcome]++
 	}
+	run := func(client, number int, at time.Duration) {
+		switch {
+		case time.Since(start) >= at+toDuration(j.Timeout):
+			// A generator that caught up on requests this late would extend a burst into the next phase.
+			count("not sent", at)
+		case j.CountsCompletions:
+			count("sent", time.Since(start))
+			outcome := send(j, clients[client%len(clients)], number)
+			count(outcome, time.Since(start))
+		default:
+			count(send(j, clients[client%len(clients)], number), at)
+		}
+	}
 	var offset time.Duration
 	for _, p := range j.Phases {
 		end := offset + toDuration(p.Seconds)
-		for client := 0; p.Rate == 0 && client < closedLoopClients; client++ {
+		for client := 0; p.Rate == 0 && client < j.ClosedLoopClients; client++ {
 			running.Go(func() {
-				for number := client; time.Since(start) < end; number += closedLoopClients {
+				for number := client; time.Since(start) < end; number += j.ClosedLoopClients {
 					run(client, number, time.Since(start))
 				}
 			})
@@ -136,6 +150,12 @@ func main() {
 		time.Sleep(end - time.Since(start))
 		offset = end
 	}
-	running.Wait()
+	if !j.CountsCompletions {
+		running.Wait()
+	}
+	lock.Lock()
+	for len(seconds) < int(offset.Seconds()) {
+		seconds = append(seconds, map[string]int{})
+	}
 	json.NewEncoder(os.Stdout).Encode(seconds)
 }
