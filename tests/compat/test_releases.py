@@ -20,7 +20,7 @@ from support.samples.seal_sets import create_static_seals
 from support.samples.stored import has_all, replace_changed_defaults
 from support.suites.interfaces import list_local_interfaces, list_routes, parse_interfaces
 
-from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.formats import PREVIOUS_FORMAT
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 
 RELEASES = sorted(
@@ -117,7 +117,7 @@ async def test_data_directory_of_a_release_gains_a_log_archive_while_it_runs(rel
     async with open_data_directory(release, recording, tmp_path) as node:
         bucket, barrier = MemoryObjectStore(), node.store.barrier
         use_object_store(node, bucket, is_manual=False)
-        await wait_until(lambda: barrier.is_format_readable(LATEST_FORMAT))
+        await wait_until(lambda: barrier.is_format_readable(PREVIOUS_FORMAT))
         await node.request("update", f"{AUTO}/config/continuous", **SCHEDULE)
         await wait_until(lambda: node.cluster.snapshot_services.log_archives.get_status("continuous").archived_index)
         await node.put("later", "value")
@@ -131,7 +131,7 @@ async def test_data_directory_of_a_release_gains_a_log_archive_while_it_runs(rel
 
 async def test_cluster_of_a_release_gains_several_seals_without_being_sealed(release, recording, tmp_path):
     async with open_data_directory(release, recording, tmp_path) as node:
-        await wait_until(lambda: node.store.barrier.is_format_readable(5))
+        await wait_until(lambda: node.store.barrier.is_format_readable(PREVIOUS_FORMAT))
         for names in (["main"], ["main", "other"]):
             node.core.seal_manager.stage_seal(create_static_seals(*names))
             nonce = (await request_json(node, "sys/seal-change/init", {}))["nonce"]

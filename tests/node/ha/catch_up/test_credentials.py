@@ -147,13 +147,11 @@ async def test_rekey_by_the_previous_release_ends_the_callers_batch_token(node, 
         await look_up(node, operator)
 
 
-@pytest.mark.parametrize("storage_format", [5, 6])
-async def test_catch_up_writes_the_format_of_the_cluster(node, source, storage_format):
-    barrier = node.core.store.barrier
-    barrier.add_format_check(lambda number: number <= storage_format)
+async def test_catch_up_stores_no_role_id_in_a_key(node, source):
     assert (await node.catch_up(source.save_snapshot()))["applied"]
-    keys = [key for key, _ in barrier.backend.scan_records(b"identity/alias/name/")(100)]
-    assert any(b"/alias/" in key and key.endswith(b"/mfa") for key in keys) == (storage_format == 5)
+    keys = [key for key, _ in node.core.store.barrier.backend.scan_records(b"identity/alias/name/")(100)]
+    assert keys
+    assert not any(b"/alias/" in key and key.endswith(b"/mfa") for key in keys)
 
 
 async def test_batch_tokens_issued_on_hold_end_except_the_callers(node, source):
