@@ -16,6 +16,7 @@ from strongroom_node.http.server.overload_detector import CLIENT_RETENTION_SECON
 
 HELLO = b"\x16\x03\x01\x01\x2c"
 OTHER_HELLO = b"\x16\x03\x01\x02\x05"
+GROUP = HELLO.hex()
 DIALS_PER_SECOND = 32
 
 
@@ -42,19 +43,19 @@ class Node:
         self.scan_count = 0
         self.rejections = Counter()
         self.queue = HandshakeQueue(
-            lambda client, peer, _group: self.start_request(peer[0], client.request_seconds),
+            lambda client, peer, group: self.start_request(peer[0], client.request_seconds, group),
             lambda *labels: self.rejections.update([labels]),
-            self.list_slow_addresses,
+            self.list_slow_sources,
             lambda: self.now,
             lambda: 0.0,
         )
 
-    def start_request(self, address, seconds):
-        self.requests.append((address, self.now, self.now + seconds))
+    def start_request(self, address, seconds, group=GROUP):
+        self.requests.append(((group, address), self.now, self.now + seconds))
 
-    def list_slow_addresses(self, seconds):
+    def list_slow_sources(self, seconds):
         self.scan_count += 1
-        return {address for address, start, end in self.requests if start + seconds < self.now < end}
+        return {source for source, start, end in self.requests if start + seconds < self.now < end}
 
     def dial(self, address="app", hello=HELLO, request_seconds=0.0):
         client = FakeSocket(request_seconds)
@@ -72,7 +73,7 @@ class Node:
         for _ in range(11):
             self.now += 0.11
             for address in addresses:
-                self.queue.record_timeout(address, HELLO.hex())
+                self.queue.record_timeout(address, GROUP)
         await self.drain()
 
     async def run_second(self, addresses=("app",), *, dial_count=DIALS_PER_SECOND, cancels=False, **request):
@@ -83,7 +84,7 @@ class Node:
             for address in addresses:
                 client = self.dial(address, **request)
                 if cancels:
-                    self.queue.record_timeout(address, HELLO.hex())
+                    self.queue.record_timeout(address, GROUP)
                 await self.drain()
                 accepted_count += not client.is_closed
         return accepted_count
@@ -100,15 +101,19 @@ async def test_overloading_addresses_with_a_slow_request_share_one_connection_a_
 
 
 @pytest.mark.parametrize(
-    ("slow_address", "address", "hello"),
-    [("other", "app", HELLO), ("other", "other", HELLO), ("app", "app", OTHER_HELLO)],
-    ids=["no slow request", "no timeout", "another program"],
+    ("slow_address", "slow_hello", "address", "hello"),
+    [
+        pytest.param("other", HELLO, "app", HELLO, id="no slow request"),
+        pytest.param("other", HELLO, "other", HELLO, id="no timeout"),
+        pytest.param("app", OTHER_HELLO, "app", OTHER_HELLO, id="timeouts of another program"),
+        pytest.param("app", OTHER_HELLO, "app", HELLO, id="slow request of another program"),
+    ],
 )
 async def test_connection_is_accepted_unless_its_source_has_both_timeouts_and_a_slow_request(
-    slow_address, address, hello
+    slow_address, slow_hello, address, hello
 ):
     node = Node()
-    node.start_request(slow_address, math.inf)
+    node.start_request(slow_address, math.inf, slow_hello.hex())
     await node.overload("app")
     assert await node.run_second([address], hello=hello) == DIALS_PER_SECOND
 
@@ -116,7 +121,7 @@ async def test_connection_is_accepted_unless_its_source_has_both_timeouts_and_a_
 async def test_connections_are_accepted_as_soon_as_the_slow_request_has_completed():
     node = Node()
     await node.overload("app")
-    node.requests.append(("app", node.now - 1, node.now + 1.75))
+    node.requests.append(((GROUP, "app"), node.now - 1, node.now + 1.75))
     counts = [await node.run_second() for _ in range(3)]
     assert (counts[0], counts[2]) == (1, DIALS_PER_SECOND)
 
@@ -138,7 +143,7 @@ async def test_patient_client_recovers_after_a_burst_although_it_keeps_dialing(
         if has_flood_elsewhere:
             node.dial("flood")
             for _ in range(100):
-                node.queue.record_timeout("flood", HELLO.hex())
+                node.queue.record_timeout("flood", GROUP)
             await node.drain()
     assert counts[0] < dial_count
     assert set(counts[int(CLIENT_RETENTION_SECONDS + INTERVAL_SECONDS) :]) == {dial_count}
@@ -151,11 +156,11 @@ async def test_client_with_a_subscription_that_cancels_requests_on_an_idle_node_
 
 
 @pytest.mark.parametrize(
-    ("path", "age_seconds", "addresses"),
-    [("slow", 2 * SLOW_REQUEST_SECONDS, {"127.0.0.1"}), ("slow", -60, set()), ("fast", 60, set())],
+    ("path", "age_seconds", "sources"),
+    [("slow", 2 * SLOW_REQUEST_SECONDS, {("", "127.0.0.1")}), ("slow", -60, set()), ("fast", 60, set())],
     ids=["old request", "young request", "idle connection"],
 )
-async def test_listener_lists_only_addresses_with_an_old_request_in_flight(path, age_seconds, addresses):
+async def test_listener_lists_only_addresses_with_an_old_request_in_flight(path, age_seconds, sources):
     async def respond_unless_slow(request):
         if request.path == "slow":
             await asyncio.Event().wait()
@@ -165,7 +170,30 @@ async def test_listener_lists_only_addresses_with_an_old_request_in_flight(path,
         client.send(message("GET", f"/v1/{path}"))
         await (client.reply() if path == "fast" else server.until(lambda: server.core.requests))
         (await server.connection()).last_active_at -= age_seconds  # negative: young, however busy the host is
-        assert server.listener.list_slow_addresses(SLOW_REQUEST_SECONDS) == addresses
+        assert server.listener.list_slow_sources(SLOW_REQUEST_SECONDS) == sources
+
+
+async def test_request_whose_client_withholds_the_body_is_not_slow():
+    async with edge(FakeCore()) as server:
+        client = await server.connect()
+        client.send(message("PUT", "/v1/a", "Content-Length: 2"))
+        connection = await server.connection()
+        await server.until(lambda: connection.is_receiving_body)
+        connection.last_active_at -= 60
+        assert not server.listener.list_slow_sources(SLOW_REQUEST_SECONDS)
+
+
+async def test_request_whose_client_does_not_read_the_response_is_not_slow():
+    async with edge(FakeCore()) as server:
+        client = await server.connect()
+        connection = await server.connection()
+        connection.pause_writing()
+        client.send(message("GET", "/v1/a"))
+        await client.reply()
+        connection.last_active_at -= 60
+        assert connection.is_busy
+        assert not server.listener.list_slow_sources(SLOW_REQUEST_SECONDS)
+        connection.resume_writing()
 
 
 async def test_caller_below_the_capacity_gets_no_503_for_cancelling_requests():
