@@ -13,6 +13,7 @@ from support.harness.node import running_node
 from strongroom_node.http.server import handshakes
 from strongroom_node.http.server.handshakes import SLOW_REQUEST_SECONDS, HandshakeQueue
 from strongroom_node.http.server.overload_detector import CLIENT_RETENTION_SECONDS, INTERVAL_SECONDS
+from strongroom_node.sdk.concurrency.fair_queue import WAIT_LIMIT_SECONDS_MIN
 
 HELLO = b"\x16\x03\x01\x01\x2c"
 OTHER_HELLO = b"\x16\x03\x01\x02\x05"
@@ -142,11 +143,21 @@ async def test_patient_client_recovers_after_a_burst_although_it_keeps_dialing(
         counts.append(await node.run_second(dial_count=dial_count, request_seconds=request_seconds))
         if has_flood_elsewhere:
             node.dial("flood")
+            node.now += WAIT_LIMIT_SECONDS_MIN
             for _ in range(100):
                 node.queue.record_timeout("flood", GROUP)
             await node.drain()
     assert counts[0] < dial_count
     assert set(counts[int(CLIENT_RETENTION_SECONDS + INTERVAL_SECONDS) :]) == {dial_count}
+
+
+async def test_cancelled_requests_on_an_idle_node_do_not_prolong_the_limit_after_a_burst():
+    node = Node()
+    node.start_request("app", math.inf)
+    await node.overload("app")
+    counts = [await node.run_second(cancels=True) for _ in range(3 * int(CLIENT_RETENTION_SECONDS))]
+    assert counts[0] == 1
+    assert set(counts[int(CLIENT_RETENTION_SECONDS + 2 * INTERVAL_SECONDS) :]) == {DIALS_PER_SECOND}
 
 
 async def test_client_with_a_subscription_that_cancels_requests_on_an_idle_node_keeps_its_connections():
