@@ -129,15 +129,23 @@ def describe_method(seconds: int, pairs: int) -> str:
         f"That rate is a multiple of what the faster cluster completes for {CAPACITY_CLIENTS} clients in a closed loop. "
         f"All nodes share one CPU with {BUSY_PROGRAMS} busy programs. A default client has the settings of Vault's Go "
         "client, which waits 60 s and retries twice. An impatient client waits 2 s and does not retry. All offer HTTP/2. "
-        f"Each figure counts the responses in the second half of a burst of {seconds} s, as the mean of {pairs} runs. "
+        f"Each figure counts the successful writes in the second half of a burst of {seconds} s, as the mean of {pairs} "
+        "runs. A run is left out if a client fell behind the rate. "
         '`make bench B="overload report"` rewrites this table, and needs Go and HAProxy.'
     )
 
 
+def list_late_pairs(rows: Sequence[Mapping[str, Any]]) -> set[tuple[str, int]]:
+    """Return the load and number of each pair in which a client fell behind, so that its sides got different rates."""
+    return {(row["load"], row["pair"]) for row in rows if row["offered"] < OFFERED_SHARE_MIN * row["rate"]}
+
+
 def tabulate_means(rows: Sequence[Mapping[str, Any]]) -> list[list[str]]:
-    """Return a header, and a line for each load with the means of its pairs."""
+    """Return a header, and a line for each load with the means of its comparable pairs."""
     servers = list(dict.fromkeys(row["server"] for row in rows))
     lines = [["Writes a second", "Offered", *servers]]
+    late_pairs = list_late_pairs(rows)
+    rows = [row for row in rows if (row["load"], row["pair"]) not in late_pairs]
     for load in dict.fromkeys(row["load"] for row in rows):
         load_rows = [row for row in rows if row["load"] == load]
         columns = [[row["offered"] for row in load_rows]]
@@ -181,7 +189,7 @@ def main(arguments: Sequence[str]) -> int:
         print(f"{title:60}", *(f"{cell:>10}" for cell in cells))
     if not (options.no_write or options.release or options.rows):
         results.write("overload", machine, {"seconds": options.seconds, "pairs": options.pairs}, rows=rows)
-    late_rows = [row for row in rows if row["offered"] < OFFERED_SHARE_MIN * row["rate"]]
-    for row in late_rows:
-        print(f"not comparable, because the client of {row['server']} fell behind: {row['load']}, pair {row['pair']}")
-    return 1 if late_rows else 0
+    late_pairs = list_late_pairs(rows)
+    for title, pair in sorted(late_pairs):
+        print(f"left out of the table, because a client fell behind: {title}, pair {pair}")
+    return 1 if late_pairs else 0

@@ -280,7 +280,7 @@ def tabulate_users(method: dict[str, Any], row: dict[str, Any]) -> Table:
 
 
 def report_overload(result: Result) -> list[Part]:
-    names = ("pair", "capacity", "offered", "served")
+    names = ("pair", "capacity", "rate", "offered", "served")
     lines = [["Writes a second", "server", *names]]
     lines += [[row["load"], row["server"], *(f"{row[name]:,.0f}" for name in names)] for row in result["rows"]]
     return ["`docs/performance.md` has the method of this run, and its machine.", Table(lines)]

@@ -139,18 +139,21 @@ def test_report_shows_costs_and_failovers_on_postgresql():
     assert "| strongroom | 200 | 300 | 5 |" in details
 
 
-def test_report_shows_the_writes_a_second_of_overloaded_clusters():
-    figures = (("Strongroom", 1, 900), ("OpenBao", 1, 0), ("Strongroom", 2, 1300), ("OpenBao", 2, 50))
+def test_report_shows_the_writes_a_second_of_overloaded_clusters_that_got_the_same_rate():
+    figures = [("Strongroom", 1, 1500, 900), ("OpenBao", 1, 1500, 0)]
+    figures += [("Strongroom", 2, 1500, 1300), ("OpenBao", 2, 1500, 50)]
+    figures += [("Strongroom", 3, 1349, 1349), ("OpenBao", 3, 1500, 0)]  # a client fell behind
     rows = [
-        {"load": "Burst", "server": server, "pair": pair, "capacity": 750, "offered": 1500, "served": served}
-        for server, pair, served in figures
+        {"load": "Burst", "server": server, "pair": pair, "capacity": 750, "rate": 1500}
+        | {"offered": offered, "served": served}
+        for server, pair, offered, served in figures
     ]
-    result = build_result("bbbbbbb", rows=rows, method={"seconds": 24, "pairs": 2})
+    result = build_result("bbbbbbb", rows=rows, method={"seconds": 24, "pairs": 3})
     page = replace_generated_part(PAGE.read_text(), build_overload_summary(result))
     assert "| Writes a second | Offered | Strongroom | OpenBao |" in page
     assert "| Burst | 1,500 | 1,100 | 25 |" in page
     details = render(compare=build_comparison(), overload=result)["Overload"]
-    assert "| Burst | Strongroom | 2 | 750 | 1,500 | 1,300 |" in details
+    assert "| Burst | Strongroom | 3 | 750 | 1,500 | 1,349 | 1,349 |" in details
 
 
 def test_postgresql_benchmark_lists_its_missed_targets():
