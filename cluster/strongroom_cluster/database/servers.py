@@ -116,6 +116,7 @@ class DatabaseServers:
         self._last_server = 0  # it is tried first
         self._addresses: dict[int, str] = {}  # of the servers that have accepted a login
         self._verified_address = ""
+        self._verified_session: DatabaseSession | None = None
         self._timeline_file = timeline_file
         self._timeline = Timeline()
         with suppress(OSError, msgspec.DecodeError):
@@ -127,6 +128,7 @@ class DatabaseServers:
         """Record that the log on a session's server has passed a check."""
         self.verified_server_id = session.server_id
         self._verified_address = session.address
+        self._verified_session = session
         if session.timeline != self._timeline:
             self._timeline = session.timeline
             with suppress(OSError):
@@ -143,13 +145,21 @@ class DatabaseServers:
             if logins.find(self.verified_server_id) is None:
                 others = set(range(self._dialect.server_count)) - {first}
                 await logins.attempt(others - self._list_excluded_servers() if logins.sessions else others)
-            server = logins.find(self.verified_server_id)
             try:
-                self._last_server = logins.select_only_server() if server is None else server
+                self._last_server = self._select_server(logins)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 self._incidents.record(error.incident, str(error))
                 raise
             return logins.sessions.pop(self._last_server)
+
+    def _select_server(self, logins: Logins) -> int:
+        if (server := logins.find(self.verified_server_id)) is not None:
+            return server
+        if logins.sessions and self._verified_session is not None and self._verified_session.is_open:
+            # That server still runs, so a failed login, as at its connection limit, does not exclude it.
+            for server in logins.failures.keys() - self._list_unused_servers():
+                raise logins.failures[server]
+        return logins.select_only_server()
 
     async def require_only_server(self, session: DatabaseSession) -> None:
         """Raise DatabaseSplit if another server can commit too. `connect` has checked that for an unverified one."""

@@ -49,6 +49,7 @@ async def site(tmp_path, monkeypatch):
     servers = restart()
     session = await servers.connect()
     servers.record_verified(session)
+    session.terminate()
     dialect.logins.clear()
     return SimpleNamespace(
         first=first, second=second, dialect=dialect, incidents=incidents, file=file, servers=servers, session=session,
@@ -75,6 +76,15 @@ async def test_sessions_return_to_the_verified_server_without_trying_another(sit
     site.second.start()
     assert (await site.servers.connect()).database is site.first
     assert site.dialect.logins == [0]
+
+
+async def test_failed_login_leads_to_no_other_server_while_the_verified_session_is_open(site):
+    site.servers.record_verified(await site.servers.connect())
+    site.second.start()
+    site.dialect.silent_servers.add(0)
+    with pytest.raises(DatabaseUnreachable, match="timed out"):
+        await site.servers.connect()
+    assert not any(session.is_open for session in site.second.sessions)
 
 
 async def test_sessions_return_to_the_verified_server_after_one_failed_login(site):

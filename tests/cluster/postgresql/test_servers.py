@@ -110,3 +110,18 @@ async def test_two_addresses_of_one_server_stop_no_node(site):
         await write_in_new_term(store, 0)
         assert proxy.accepted
         await site.nodes.stop("a")
+
+
+@pytest.mark.parametrize("restriction", ["CONNECTION LIMIT 0", "PASSWORD 'rotated'"], ids=["full", "password"])
+async def test_node_stays_on_a_running_primary_that_rejects_new_sessions_beside_a_copy(site, restriction):
+    pair, nodes = site.pair, site.nodes
+    store = await nodes.start("a")
+    await write_in_new_term(store, 0)
+    await wait_until(lambda: not store.log._leader_lease.uses(store.log._follower.session))
+    server_id, term = store.log._follower.session.server_id, store.log._leader_lease.term
+    await asyncio.to_thread(pair.make_asynchronous)
+    await asyncio.to_thread(pair.replica.promote)
+    await asyncio.to_thread(run_statements, pair.primary, f'ALTER ROLE "{site.account.name}" {restriction}')
+    store.log._leader_lease._session.terminate()
+    await write_in_new_term(store, term)
+    assert store.log._leader_lease._session.server_id == server_id
