@@ -119,7 +119,7 @@ class DatabaseServers:
         self._verified_session: DatabaseSession | None = None
         self._timeline_file = timeline_file
         self._timeline = Timeline()
-        with suppress(OSError, msgspec.DecodeError):
+        with suppress(OSError, msgspec.DecodeError, UnicodeDecodeError):
             self._timeline = msgspec.json.decode(timeline_file.read_bytes(), type=Timeline)
         self._failed_logins: dict[int, _FailedLogin] = {}
         self._login_locks = [asyncio.Lock() for _ in range(dialect.server_count)]

@@ -99,7 +99,9 @@ async def test_sessions_return_to_the_verified_server_after_one_failed_login(sit
     assert not any(session.is_open for session in site.second.sessions)
 
 
-@pytest.mark.parametrize("content", [None, b"", b'{"number": "2"}'], ids=["kept", "empty", "corrupt"])
+@pytest.mark.parametrize(
+    "content", [None, b"", b'{"number": "2"}', b'{"system_id": "\xff"}'], ids=["kept", "empty", "corrupt", "not UTF-8"]
+)
 async def test_restarted_node_excludes_the_former_primary_only_with_its_timeline_file(site, content):
     await fail_over(site)
     site.first.start()
