@@ -129,7 +129,11 @@ class DatabaseServers:
         self.verified_server_id = session.server_id
         self._verified_address = session.address
         self._verified_session = session
-        if session.timeline != self._timeline:
+        self.record_timeline(session)
+
+    def record_timeline(self, session: DatabaseSession) -> None:
+        """Exclude the former primaries of a server that this node uses."""
+        if session.timeline != self._timeline and not session.timeline.precedes(self._timeline):
             self._timeline = session.timeline
             with suppress(OSError):
                 self._timeline_file.write_bytes(msgspec.json.encode(session.timeline))

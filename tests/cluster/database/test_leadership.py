@@ -25,6 +25,7 @@ class FakeDatabase:
     applied_index = 0
 
     def __init__(self, entry=None):
+        self.servers = SimpleNamespace(record_timeline=lambda _session: None)
         self.not_isolated = asyncio.Event()
         self.not_isolated.set()
         self.term = TERM - 1

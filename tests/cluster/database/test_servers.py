@@ -123,6 +123,13 @@ async def test_former_primary_is_not_used_even_if_the_timeline_cannot_be_stored(
     assert raised.value.incident is Incident.FORMER_PRIMARY
 
 
+async def test_session_from_before_a_failover_does_not_lower_the_timeline(site):
+    await fail_over(site)
+    site.servers.record_verified(site.session)
+    site.first.start()
+    assert (await site.restart().connect()).database is site.second
+
+
 async def test_later_timeline_does_not_select_a_server(site):
     site.second.timeline = 2
     site.second.start()

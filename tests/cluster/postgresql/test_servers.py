@@ -11,6 +11,7 @@ from support.servers.databases.administration import PostgresPair, create_accoun
 from support.servers.databases.standby import run_statements
 from support.servers.relay import Relay
 
+from strongroom_cluster.database.port import DatabaseUnreachable
 from strongroom_cluster.database.servers import TIMELINE_FILE
 from strongroom_cluster.health.incidents import Incident
 from strongroom_storage.errors import StorageError
@@ -125,3 +126,22 @@ async def test_node_stays_on_a_running_primary_that_rejects_new_sessions_beside_
     store.log._leader_lease._session.terminate()
     await write_in_new_term(store, term)
     assert store.log._leader_lease._session.server_id == server_id
+
+
+async def test_leader_excludes_the_former_primary_after_a_write_that_precedes_its_first_read(site, monkeypatch):
+    async def reject_login():
+        raise DatabaseUnreachable("the follower has not reconnected yet")
+
+    pair, nodes = site.pair, site.nodes
+    store = await nodes.start("a")
+    await write_in_new_term(store, 0)
+    term = store.log._leader_lease.term
+    monkeypatch.setattr(store.log._follower, "open_session", reject_login)
+    await asyncio.to_thread(pair.primary.crash)
+    await asyncio.to_thread(pair.replica.promote)
+    await wait_until(lambda: store.log._leader_lease.term > term)
+    await store.log.propose(write("k", b"newer"))
+    await nodes.stop("a")
+    await asyncio.to_thread(pair.primary.start)
+    await asyncio.to_thread(pair.make_asynchronous)
+    assert (await nodes.start("a")).backend.get(b"k").endswith(b"newer")

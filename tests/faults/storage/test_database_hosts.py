@@ -48,9 +48,12 @@ def fail_over_and_start_former_primary(site):
     site.pair.primary.stop()
     site.pair.replica.promote()
     write(site.cluster, "new")
+    for node in site.cluster:  # one that has not used the new primary yet could not exclude the former one
+        site.cluster.wait(
+            lambda node=node: node.request("GET", SECRET, token=site.cluster.token).status == 200, "a read"
+        )
     site.pair.primary.start()
     standby = site.cluster.standbys()[0]
-    site.cluster.wait(lambda: standby.request("GET", SECRET, token=site.cluster.token).status == 200, "a read")
     site.cluster.stop(standby)
     return standby
 
