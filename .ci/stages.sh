@@ -127,7 +127,9 @@ stage_drills() {
 
 stage_overload() {
   in_release make drill ARGS=overload
-  in_sweep make drill ARGS="overload-workers overload-pools"
+  in_release make drill ARGS=overload-workers
+  in_sweep make drill ARGS="--storage postgresql overload"
+  in_sweep make drill ARGS=overload-pools
 }
 
 # A release repeats one schedule, and the sweep draws new ones.

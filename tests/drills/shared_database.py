@@ -115,7 +115,7 @@ DATABASE_DRILLS = {
 }
 _ON_DATABASES = set(DATABASE_DRILLS) | {
     "kill-leader", "kill-follower", "kill-all", "pause-leader", "step-down", "rolling-restart", "crowd", "compare-and-set", "snapshot-restore",
-    "stall-loops", "hang-leader", "hang-disk", "slow-disk", "upgrade", "upgrade-stopped", "switchover", "disaster",
+    "stall-loops", "hang-leader", "hang-disk", "slow-disk", "upgrade", "upgrade-stopped", "switchover", "disaster", "overload",
 }  # fmt: skip
 
 

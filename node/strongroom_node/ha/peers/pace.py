@@ -9,9 +9,12 @@ from typing import Final
 from strongroom_cluster.health.slowness import RECENT_COUNT, Pace
 
 SATURATED_CPU_SHARE: Final = 0.5
-BUSY_CPU_SHARE: Final = 0.15
+BUSY_CPU_SHARE: Final = 0.12
 BUSY_WAIT_SECONDS: Final = 0.02
-"""A node is busy if it uses the first share of a core, or the second one and a timer has been this late."""
+"""A node is busy if it uses the first share of a core, or the second one and a timer has been this late.
+
+The second lies between a quota of a tenth of a core, and the 14 % that an overloaded leader got on a saturated host.
+"""
 
 CPU_PROBE_SECONDS: Final = 0.005
 """The CPU time of a few requests. Under a quota, a node without clients would otherwise never have to wait."""

@@ -295,7 +295,7 @@ async def test_only_a_voter_reports_that_it_can_replace_a_node_with_a_tolerable_
 
 
 @pytest.mark.parametrize(
-    ("cpu_share", "timer_delay", "is_busy"), [(0.03, 1.0, False), (0.2, 0.0, False), (0.2, 0.1, True), (0.6, 0.0, True)]
+    ("cpu_share", "timer_delay", "is_busy"), [(0.1, 1.0, False), (0.2, 0.0, False), (0.14, 0.1, True), (0.6, 0.0, True)]
 )
 def test_node_is_busy_only_if_it_gets_cpu_time(cpu_share, timer_delay, is_busy):
     meter = PaceMeter(count().__next__, count(0, cpu_share).__next__)
