@@ -18,6 +18,7 @@ from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import derive_client_id
+from strongroom_node.telemetry.failures import quote_failed_request
 from strongroom_storage.errors import StorageError, WriteFenced
 
 _log = structlog.get_logger("http")
@@ -124,23 +125,32 @@ class RequestDispatcher:
             else:
                 response = await self._admission.run_in_turn(request, runner)
         except WriteFenced as error:
-            raise self._translate_fencing_error(request, error) from None
-        except (RequestError, StorageError) as error:
-            if not isinstance(error, NotFound):
-                _log.debug(
-                    "request rejected",
-                    path=_get_full_path(request),
-                    operation=request.operation.value,
-                    reason=str(error)[:200],
-                    remote_address=request.remote_address,
-                    request_id=request.id,
-                )
+            translated_error = self._translate_fencing_error(request, error)
+            self._record_failure(request, translated_error)
+            raise translated_error from None
+        except (RequestError, StorageError, asyncio.CancelledError) as error:
+            self._record_failure(request, error)
             raise
         else:
             return response
         finally:
             self._in_flight.pop(request.id, None)
             self._components.metrics.record_completed_request(request, response, time.perf_counter() - started_at)
+
+    def _record_failure(self, request: Request, error: BaseException) -> None:
+        quoted_error = quote_failed_request(request, error)
+        if quoted_error is not None:
+            self._components.metrics.record_error(quoted_error)
+        elif isinstance(error, NotFound):
+            return
+        _log.debug(
+            "request rejected",
+            path=_get_full_path(request),
+            operation=request.operation.value,
+            reason=(request.failure_reason or str(error))[:200] or type(error).__name__,
+            remote_address=request.remote_address,
+            request_id=request.id,
+        )
 
 
 def _get_client_id(request: Request) -> str:

@@ -57,6 +57,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     latest_format: int | None = None
     instance_id: str | None = None  # random for each start of the server
     balancer: BalancerStatus | None = None
+    recurring_errors: bytes | None = None  # not among `problems`, which an older active node shows to every reader
 
     def get_conditions(self) -> NodeConditions:
         """Return the node's conditions."""

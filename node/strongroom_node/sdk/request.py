@@ -186,6 +186,8 @@ class Request(Call):
     """The token that an inline login created. It then authenticates the request that carried the login."""
     has_sudo: bool = False
     """Whether the policy check found `sudo` on the path, for a handler that needs it only for some writes."""
+    failure_reason: str = ""
+    """Why a login has failed, which its caller is not told; see `note_failure`."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

@@ -69,8 +69,9 @@ from strongroom_node.server.seals import SealReloader, create_seals, log_deferre
 from strongroom_node.storages.raft_settings import build_join_targets
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, find_storage
 from strongroom_node.telemetry.audit import register_audit_metrics
+from strongroom_node.telemetry.failures import quote_log_message
 from strongroom_node.telemetry.log import ServerLog
-from strongroom_node.telemetry.log_format import FORMATS
+from strongroom_node.telemetry.log_format import FORMATS, LogMessage
 from strongroom_node.telemetry.metrics import MetricReading, Metrics, get_hostname
 from strongroom_node.telemetry.monitor import LogStream
 from strongroom_node.telemetry.runtime import RuntimeMetrics
@@ -221,7 +222,12 @@ class ServerNode:
             CONNECTIONS_MAX, files_per_listener * PENDING_CONNECTIONS_DIVISOR // (PENDING_CONNECTIONS_DIVISOR + 1)
         )
 
+    def _count_logged_error(self, message: LogMessage) -> None:
+        if (error := quote_log_message(message)) is not None:
+            self.metrics.record_error(error)
+
     def _register_metrics(self) -> None:
+        self._log.subscribe(self._count_logged_error, "warn")
         self.metrics.component_series.append(("log.lines.lost", CallbackCounter(lambda: self._log.lines_lost)))
         disk_health = self.core.store.disk_watch.health
         self.metrics.component_series.append(("disk.timeouts", CallbackCounter(lambda: disk_health.timeout_count)))

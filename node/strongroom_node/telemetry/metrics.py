@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Final
 
+from strongroom_node.problems.recurring import QuotedError, RecentErrors
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.telemetry.declared import DECLARED
@@ -67,6 +68,7 @@ class Metrics:
         self.collectors: list[Callable[[], Iterable[MetricReading]]] = []
         self.component_series: list[tuple[str, CallbackCounter | DelegatingSummary]] = []
         """Series that other components maintain, with their declared names."""
+        self.recent_errors = RecentErrors(now)
         self._requests = Summary()
         self._logins = Summary()
         limit = self.settings.series_max
@@ -116,6 +118,10 @@ class Metrics:
     def record_quota_violation(self, name: str, count: int = 1) -> None:
         """Count requests that the rate limit quota `name` has rejected."""
         self.counter("quota.rate_limit.violation", name=name).add(count)
+
+    def record_error(self, error: QuotedError) -> None:
+        """Count an error for the notes of `sys/problems`. Unlike `recent_errors`, this works in a worker too."""
+        self.recent_errors.record(error)
 
     def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
         """Record a completed request. `response` is None if it failed."""

@@ -215,25 +215,31 @@ class WorkerHandlers:
         process.cache_bytes = report.cache_bytes
         process.load = report.load
         process.connection_count = report.connection_count
-        for mount, operation, is_login, durations in report.request_durations:
-            for seconds in durations:
-                self._core.components.metrics.record_request(seconds, mount, operation, is_login)
-        for milliseconds in report.stalls:  # event loop stalls
-            self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
-        for queue, reason, count in report.rejections:
-            self._core.components.metrics.record_overload_rejection(queue, reason, count)
-        for name, durations in report.durations.items():
-            for seconds in durations:
-                self._core.components.metrics.record_duration(name, seconds)
-        for status, count in report.responses.items():
-            self._core.components.metrics.record_response(status, count)
-        for name, count in report.quota_violations.items():
-            self._core.components.metrics.record_quota_violation(name, count)
+        self._record_metrics(report)
         for key in report.unreadable_keys:
             self._core.store.barrier.unreadable.recheck(key)
         self._record_audit_report(process, report.audit)
         await self._core.usage.accept_worker_counters(report.usage)
         return _EMPTY_RESPONSE
+
+    def _record_metrics(self, report: WorkerReport) -> None:
+        metrics = self._core.components.metrics
+        for mount, operation, is_login, durations in report.request_durations:
+            for seconds in durations:
+                metrics.record_request(seconds, mount, operation, is_login)
+        for milliseconds in report.stalls:  # event loop stalls
+            metrics.summary(STALL_METRIC).observe(milliseconds)
+        for queue, reason, count in report.rejections:
+            metrics.record_overload_rejection(queue, reason, count)
+        for name, durations in report.durations.items():
+            for seconds in durations:
+                metrics.record_duration(name, seconds)
+        for status, count in report.responses.items():
+            metrics.record_response(status, count)
+        for name, count in report.quota_violations.items():
+            metrics.record_quota_violation(name, count)
+        for error, count in report.errors:
+            metrics.recent_errors.record(error, count)
 
     def _record_audit_report(self, process: "WorkerProcess", report: WorkerAuditReport) -> None:
         audit_manager = self._core.audit_manager

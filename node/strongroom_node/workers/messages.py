@@ -11,6 +11,7 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.http.server.handshakes import ClientAddress
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
+from strongroom_node.problems.recurring import QuotedError
 from strongroom_node.workers.scaling import ProcessLoad
 
 # The headers of forwarded requests. `KIND_FIELD` holds the wire identifier of the request type.
@@ -158,6 +159,8 @@ class WorkerReport(msgspec.Struct, array_like=True):
     """The number of responses, by status."""
     quota_violations: dict[str, int] = {}
     """The number of rejected requests, by quota."""
+    errors: list[tuple[QuotedError, int]] = []
+    """The errors of failed requests, with their numbers."""
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

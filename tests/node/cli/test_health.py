@@ -11,6 +11,7 @@ from strongroom_client.errors import ClientError
 from strongroom_node.cli.commands import health
 from strongroom_node.cli.manual_links import find_manual_root
 from strongroom_node.problems.declared import nodes, security
+from strongroom_node.problems.recurring import QuotedError, RecurringError, build_notes
 
 PUBLIC = "sys/problems/public"
 DETAILS = "sys/problems"
@@ -59,6 +60,16 @@ def test_note_follows_the_health_status_and_does_not_change_the_exit_code(vault,
         f"          {security.RECORD_REJECTED.remedy}",
     ]
     assert json.loads(strongroom("operator", "health", "-format=json").out) == {"problems": [], "notes": [note]}
+
+
+def test_recurring_error_replaces_ok_and_does_not_change_the_exit_code(vault, strongroom):
+    errors = {"one": [RecurringError(QuotedError("it broke", "db/"), 9, 0)]}
+    notes = [note.describe() for note in build_notes(errors, may_see=lambda _: True)]
+    respond(vault, PUBLIC)
+    vault.add_response("GET", DETAILS, {"data": {"problems": [], "notes": notes}})
+    outcome = strongroom("operator", "health")
+    assert outcome.code == 0
+    assert outcome.out.startswith("NOTE      recurring_error  one db/  Requests failed 9 times in the last minute: it")
 
 
 def test_no_token_is_sent_to_a_node_without_a_quorum(vault, strongroom):

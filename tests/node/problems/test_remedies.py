@@ -15,11 +15,13 @@ from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.problems import commands
 from strongroom_node.problems.declared import TYPES_BY_CODE
+from strongroom_node.problems.recurring import RECURRING_ERROR
 
 pytestmark = pytest.mark.pinned_table
 
 UI_SOURCE = (PROJECT / "node/strongroom_node/ui/pages/problems/monitor.js").read_text()
 REMEDIES = {code: each.remedy for code, each in TYPES_BY_CODE.items()}
+REMEDIES[RECURRING_ERROR.code] = RECURRING_ERROR.remedy
 REMEDIES["web UI"] = re.search(r"(?s)\bremedy: (.*?)\brunbook:", UI_SOURCE)[1]
 
 WITHOUT_COMMAND = {

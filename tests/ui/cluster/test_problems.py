@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 from support.samples.ui.problems import HOSTILE_NAME, build_incident, describe_problems
 
 from strongroom_node.problems.declared import nodes, security
+from strongroom_node.problems.recurring import QuotedError, RecurringError, build_notes
 
 PROBLEMS = "**/v1/sys/problems"
 QUORUM_LOST = describe_problems(nodes.QUORUM_LOST.report(voters=3, reachable=1, quorum=2))
@@ -67,6 +68,17 @@ def test_note_is_listed_below_the_health_status_and_leaves_the_cluster_healthy(o
     expect(tab.page.locator(".problems li")).to_contain_text([re.compile("db/config/a still works.*no TLS.*Note")])
     expect(tab.page.locator("main")).to_contain_text("No problems")
     expect(tab.page.locator(".topbar .health")).to_have_text("Healthy")
+
+
+def test_recurring_error_is_shown_as_text_in_place_of_healthy(open_tab, api):
+    errors = {"one": [RecurringError(QuotedError("it <b>broke</b>", "db/"), 9, 0)]}
+    notes = [note.describe() for note in build_notes(errors, may_see=lambda _: True)]
+    tab = open_tab()
+    serve(tab, PROBLEMS, {"problems": [], "notes": notes})
+    tab.log_in(api.token)
+    expect(tab.page.locator(".problems li")).to_contain_text([re.compile("9 times.*it <b>broke</b>.*Note")])
+    expect(tab.page.locator("main")).not_to_contain_text("No problems")
+    expect(tab.page.locator(".topbar .health")).to_have_text("Recurring errors")
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.problem_lookup import limit_to_one_attempt
 from strongroom_node.problems.declared import database, nodes
 from strongroom_node.problems.problem import make_printable
+from strongroom_node.problems.recurring import RECURRING_ERROR
 
 EXIT_WARNING: Final = 3
 EXIT_CRITICAL: Final = 4
@@ -87,7 +88,8 @@ def _format_age(since: str | None) -> str:
 
 def format_problems(entries: list[Entry], width: int) -> str:
     """Format each problem as one line that starts with its severity, and then its remedy. Width 0 wraps nothing."""
-    lines = [] if _exclude_notes(entries) else ["OK  No problems"]
+    is_ok = not _exclude_notes(entries) and all(entry["code"] != RECURRING_ERROR.code for entry in entries)
+    lines = ["OK  No problems"] if is_ok else []
     rows = [
         (entry["code"], " ".join(filter(None, (entry["node"], entry["mount"]))), _format_age(entry["since"]))
         for entry in entries
@@ -158,7 +160,8 @@ def _run_health(context: Context) -> int:
 HEALTH: Final = Command(
     "[options]",
     """Lists what is wrong with the cluster, and what is about to go wrong, each with
-its remedy and its runbook. A cause comes before its effects.
+its remedy and its runbook. A cause comes before its effects. Errors that keep
+recurring follow as notes.
 
 The token needs "read" on sys/problems in the root namespace. Without it, or
 without a quorum, only the public state of the node that responds is shown.

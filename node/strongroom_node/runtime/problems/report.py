@@ -6,17 +6,20 @@ from functools import partial
 from itertools import islice
 
 from strongroom_cluster.health.conditions import Condition
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.problems.declared.load import CALLER_FLOOD
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem
+from strongroom_node.problems.recurring import QuotedError, build_notes, decode_errors
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.problems import backups, node, services
 from strongroom_node.runtime.problems.disks import AuditBacklogCheck, DiskChecks
 from strongroom_node.runtime.problems.flood import FloodCheck
-from strongroom_node.runtime.problems.members import MemberChecks, list_standby_problems
+from strongroom_node.runtime.problems.members import SILENCE_SECONDS, MemberChecks, list_standby_problems
 from strongroom_node.runtime.problems.rates import RateChecks
 from strongroom_node.runtime.problems.records import NamespaceScan
+from strongroom_node.sdk.request import Operation
 from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, MetricReading
 from strongroom_node.telemetry.series import Labels
 
@@ -69,6 +72,24 @@ async def list_problems(core: Core) -> list[Problem]:
     if isinstance(core.cluster, ClusterMember):
         problems += list_standby_problems(core.cluster, core.active_since)
     return order_problems(problems)
+
+
+def list_recurring_errors(core: Core, authorizer: Authorizer) -> list[Problem]:
+    """Return notes on the errors of all nodes, as far as the caller may see them. Call this on the active node."""
+    errors_by_node = {core.cluster.node_id: core.host.metrics.recent_errors.list_recurring()}
+    if isinstance(member := core.cluster, ClusterMember):
+        for node_id in member.coordination.list_addresses():
+            if node_id != member.node_id and (status := member.statuses.find_recent_status(node_id, SILENCE_SECONDS)):
+                errors_by_node[node_id] = decode_errors(status.recurring_errors)
+    return build_notes(errors_by_node, may_see=partial(_may_see, authorizer))
+
+
+def _may_see(authorizer: Authorizer, error: QuotedError) -> bool:
+    if error.is_logged:
+        return authorizer.decide(Operation.READ, "sys/monitor").allowed
+    if not error.mount or authorizer.has_mount_access(error.mount):
+        return True
+    return authorizer.decide(Operation.READ, "sys/auth" if error.mount.startswith("auth/") else "sys/mounts").allowed
 
 
 def list_restart_blockers(core: Core, member: ClusterMember) -> dict[str, set[str]]:

@@ -2,8 +2,9 @@
 
 See docs/design/access.md#test-logins.
 
-Outside `sys/test-login` nothing is recorded. A note may quote the caller's own credential's claims and the error code
-of an external system, but no secret, no value of a role, and no other text from an external system.
+Outside `sys/test-login`, only the reason of a failure is recorded, for the node's operator. A note may quote the
+caller's own credential's claims and the error code of an external system, but no secret, no value of a role, and no
+other text from an external system.
 """
 
 from collections.abc import Iterator, Mapping
@@ -11,6 +12,9 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
+
+from strongroom_cluster.write_tracker import CURRENT_WRITES
+from strongroom_node.sdk.request import Request
 
 _CREDENTIAL_CLAIMS: Final = frozenset({"_claim_sources", "access_token", "id_token", "nonce", "refresh_token"})
 """Claims with secrets. OpenID Connect Core 1.0, section 5.6.2, puts access tokens in `_claim_sources`."""
@@ -49,6 +53,8 @@ def note_failure(reason: str, remedy: str) -> None:
     """Record why the login fails. The first note stays, because later failures follow from it."""
     if (diagnosis := _CURRENT_DIAGNOSIS.get()) is not None and not diagnosis.reason:
         diagnosis.reason, diagnosis.remedy = reason, remedy
+    if (writes := CURRENT_WRITES.get()) is not None and isinstance(request := writes.origin, Request):
+        request.failure_reason = request.failure_reason or reason
 
 
 def suggest_connection_remedy(failure: str, address_field: str, ca_field: str) -> str:

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from strongroom_node.runtime.problems.node import describe_public_problems
-from strongroom_node.runtime.problems.report import list_problems
+from strongroom_node.runtime.problems.report import list_problems, list_recurring_errors
 from strongroom_node.sdk.fields import AnyValue
 from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.path import Path, Where
@@ -15,9 +15,11 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def read_problems(engine: "SystemEngine", _request: Request) -> Response:
-    """List the problems of all nodes and mounts."""
-    entries = [problem.describe() for problem in await list_problems(engine.core)]
+async def read_problems(engine: "SystemEngine", request: Request) -> Response:
+    """List the problems of all nodes and mounts, and the recurring errors that the caller may see."""
+    found = await list_problems(engine.core)
+    authorizer = await engine.core.components.authorizers.load(request)
+    entries = [problem.describe() for problem in (*list_recurring_errors(engine.core, authorizer), *found)]
     problems = [entry for entry in entries if entry["severity"] != "note"]
     return Response(data={"problems": problems, "notes": [entry for entry in entries if entry["severity"] == "note"]})
 
@@ -42,7 +44,7 @@ PATHS = (
         on_secondary=OnSecondary.LOCAL,
         response_fields={
             **_RESPONSE_FIELDS,
-            "notes": AnyValue("Entries with the severity note, which raise no alert."),
+            "notes": AnyValue("Entries with the severity note, which raise no alert. Recurring errors come first."),
         },
         reaches=(Equivalent(Operation.READ, "ha-status"),),
         help="List the current and imminent problems of the cluster.",

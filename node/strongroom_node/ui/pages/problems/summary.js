@@ -11,12 +11,19 @@ import { getHealth, isHealthShown, watchHealth } from "./monitor.js";
 
 const POLL_INTERVAL_MS = 30_000; // every poll is an entry in the audit log
 
+/** Return the problems and the recurring errors, because the cluster is not called healthy while requests keep failing. */
+const listFindings = ({ problems, notes = [] }) => [
+	...problems,
+	...notes.filter(({ code }) => code === "recurring_error"),
+];
+
 /** Draw the problems. */
 export function Health() {
 	const health = getHealth();
 	if (!health) return h("p", { class: "notice problems-pending muted", "aria-busy": true }, "Checking for problems…");
 	return [
-		ProblemList(health.problems, PageLink) ?? Notice("ok", h("strong", null, "No problems")),
+		ProblemList(health.problems, PageLink),
+		!listFindings(health).length && Notice("ok", h("strong", null, "No problems")),
 		ProblemList(health.notes ?? [], PageLink),
 	];
 }
@@ -24,6 +31,7 @@ export function Health() {
 function summarize(problems) {
 	if (!problems.length) return { label: "Healthy", tone: "ok", icon: "ok" };
 	const worst = describeSeverity(problems);
+	if (problems[0].severity === "note") return { ...worst, label: "Recurring errors" };
 	const count = problems.filter(({ severity }) => severity === "warning").length;
 	return worst.tone === "warning" ? { ...worst, label: pluralize(count, "warning") } : worst;
 }
@@ -33,8 +41,9 @@ export default function openWidget(page) {
 	if (!isHealthShown()) return () => null;
 	watchHealth(page, POLL_INTERVAL_MS);
 	return () => {
-		const problems = getHealth()?.problems;
-		if (!problems) return null;
+		const health = getHealth();
+		if (!health) return null;
+		const problems = listFindings(health);
 		const { label, tone, icon } = summarize(problems);
 		const href = findLink({ page: "cluster" }) ?? link("");
 		return h(

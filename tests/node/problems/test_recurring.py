@@ -1,0 +1,267 @@
+"""Errors that keep recurring become notes, and ordinary use causes none."""
+
+import asyncio
+import time
+from types import SimpleNamespace
+
+import pytest
+from msgspec import msgpack
+from support.harness.clusters.cluster import PATIENT
+from support.harness.clusters.kv_cluster import KVCluster
+from support.harness.clusters.workers import workers, write_workers_only_command
+from support.harness.namespaces import create_namespaces, create_token
+from support.harness.node import running_node
+from support.harness.polling import wait_for
+from support.servers.server import free_port
+
+from strongroom_node.namespaces.inline_login import PATH_HEADER
+from strongroom_node.problems.recurring import (
+    ERRORS_MAX,
+    QuotedError,
+    RecentErrors,
+    RecurringError,
+    build_notes,
+    decode_errors,
+    encode_errors,
+)
+from strongroom_node.runtime.host import HostServices
+from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.telemetry.failures import INPUT_BYTES_MAX, quote_failed_request, quote_log_message
+from strongroom_node.telemetry.log_format import LogMessage
+from strongroom_node.telemetry.metrics import Metrics
+
+ERROR = QuotedError("it broke", "db/")
+DENIAL = QuotedError("permission denied", "db/", is_common=True)
+HIDDEN = "Errors keep recurring in a mount or a log that this token may not see"
+
+# --- the table
+
+
+def list_recurring(events, now):
+    """Record pairs of a time and an error, and return the texts and counts that are reported at `now`."""
+    clock = SimpleNamespace(now=0)
+    table = RecentErrors(lambda: clock.now + 1000)
+    for clock.now, error in events:
+        table.record(error)
+    clock.now = now
+    return [(each.error.text, each.count) for each in table.list_recurring()]
+
+
+@pytest.mark.parametrize(
+    ("error", "seconds", "now", "count"),
+    [
+        pytest.param(ERROR, [0, 5, 11], 11, 3, id="three over eleven seconds"),
+        pytest.param(ERROR, [0, 11], 11, 0, id="two"),
+        pytest.param(ERROR, range(11), 11, 0, id="a failover"),
+        pytest.param(ERROR, [0, 30, 60], 60, 0, id="two a minute"),
+        pytest.param(ERROR, range(20), 34, 20, id="about to end"),
+        pytest.param(ERROR, range(20), 35, 0, id="ended"),
+        pytest.param(ERROR, range(600), 599, 60, id="lasting"),
+        pytest.param(ERROR, [0, 1, 3, 7, 15, 31], 62, 4, id="a client that backs off"),
+        pytest.param(ERROR, range(100, 120), 50, 0, id="the clock is set back"),
+        pytest.param(DENIAL, range(0, 54, 6), 50, 0, id="nine denials"),
+        pytest.param(DENIAL, range(0, 60, 6), 55, 10, id="ten denials"),
+    ],
+)
+def test_error_is_reported_only_while_it_keeps_recurring(error, seconds, now, count):
+    assert list_recurring([(second, error) for second in seconds], now) == ([(error.text, count)] if count else [])
+
+
+def test_numbers_do_not_distinguish_errors():
+    events = [(second, QuotedError(f"index {second} failed")) for second in (0, 6, 12)]
+    assert list_recurring(events, 12) == [("index 12 failed", 3)]
+
+
+def test_flood_of_different_errors_evicts_none_and_is_reported():
+    flood = [(second, QuotedError("bad", f"{second}-{n}/")) for second in (0, 6, 12) for n in range(ERRORS_MAX)]
+    events = sorted([*((second, ERROR) for second in (0, 6, 12)), *flood], key=lambda event: event[0])
+    assert list_recurring(events, 12) == [("too many different errors to quote", 2 * ERRORS_MAX + 1), ("it broke", 3)]
+
+
+def test_full_table_has_room_again_after_a_minute():
+    flood = [(0, QuotedError("bad", f"{n}/")) for n in range(ERRORS_MAX)]
+    assert list_recurring([*flood, *((second, ERROR) for second in (60, 66, 72))], 72) == [("it broke", 3)]
+
+
+def test_notes_combine_the_nodes_and_list_the_three_most_frequent():
+    others = [RecurringError(QuotedError(text), count, 5) for text, count in (("a", 4), ("b", 6), ("c", 5))]
+    errors = {"one": [*others, RecurringError(ERROR, 3, 7)], "two": [RecurringError(ERROR, 4, 9)]}
+    notes = build_notes(errors, may_see=lambda _: True)
+    assert [(note.node, note.mount, note.since, note.summary) for note in notes] == [
+        ("two", "db/", 7, "Requests failed 7 times in the last minute, on 2 nodes: it broke"),
+        ("one", "", 5, "Requests failed 6 times in the last minute: b"),
+        ("one", "", 5, "Requests failed 5 times in the last minute: c"),
+    ]
+
+
+def test_invalid_list_of_a_peer_is_ignored():
+    errors = [RecurringError(ERROR, 3, 7)]
+    assert decode_errors(encode_errors(errors)) == errors
+    for packed in (None, b"\xc1", msgpack.encode(errors * 11), encode_errors([RecurringError(ERROR, 3, 1e30)])):
+        assert decode_errors(packed) == []
+
+
+# --- what is quoted
+
+
+@pytest.mark.parametrize(
+    ("error", "fields", "text"),
+    [
+        (BadRequest("bad value swordfish"), {"data": {"a": [{"b": "my\nSwordfish"}]}}, "bad value ..."),
+        (BadRequest("bad key swordfish"), {"data": {"a": {"swordfish": 1}}}, "bad key ..."),
+        (BadRequest("no secret payroll"), {"fields": {"path": "team/payroll"}}, "no secret ..."),
+        (BadRequest("bad value swordfish"), {"body": b" " * (INPUT_BYTES_MAX + 1)}, "BadRequest"),
+        (CredentialsInvalid("invalid password"), {"data": {"password": "password"}}, "invalid password"),
+        (asyncio.CancelledError(), {}, "the request was canceled"),
+    ],
+)
+def test_error_of_a_request_is_quoted_without_its_input(error, fields, text):
+    assert quote_failed_request(Request(Operation.UPDATE, "a", **fields), error).text.partition(",")[0] == text
+
+
+@pytest.mark.parametrize(
+    ("level", "fields", "text"),
+    [
+        ("error", {"path": "payroll"}, "it failed"),
+        ("warn", {"reason": "cannot read secret/pay", "user": "ann"}, "it failed: cannot read ..."),
+        ("warn", {"error": ValueError("swordfish")}, "it failed: ValueError"),
+        ("warn", {"count": 3}, None),
+        ("error", {"reason": "no", "namespace": "Ab3xY"}, None),
+    ],
+)
+def test_logged_error_or_warning_with_a_cause_is_quoted(level, fields, text):
+    quoted = quote_log_message(LogMessage(0, level, "core", "it failed", fields))
+    assert quoted == (text and QuotedError(text, is_logged=True))
+
+
+# --- a node
+
+
+@pytest.fixture
+async def node():
+    async with running_node(host=HostServices(metrics=Metrics(now=lambda: running.time))) as running:
+        await running.request("update", "sys/mounts/kv", type="kv")
+        yield running
+
+
+async def keep_failing(node, *arguments, **data):
+    for _ in range(10):
+        node.time += 2
+        await node.expect_error(*arguments, **data)
+
+
+async def read_notes(node, token="root"):
+    notes = (await node.request("read", "sys/problems", token)).data["notes"]
+    return [(note["mount"], note["summary"].rpartition("minute: ")[2]) for note in notes]
+
+
+async def test_rate_limit_is_one_note_without_the_paths(node):
+    await node.request("update", "sys/quotas/rate-limit/low", path="kv/", rate=1, interval="1h")
+    await node.expect_error("read", "kv/first")
+    for name in ("payroll", "billing", "vendors"):
+        node.time += 6
+        await node.expect_error("read", f"kv/{name}")
+    assert await read_notes(node) == [("kv/", "request path ... rate limit quota exceeded")]
+    node.time += 16
+    assert await read_notes(node) == []
+
+
+async def test_failing_logins_denials_and_a_missing_mount_are_notes(node):
+    await node.request("update", "sys/auth/approle", type="approle")
+    for number in range(10):
+        node.time += 2
+        await node.expect_error("update", "auth/approle/login", "", role_id=str(number), secret_id="secret")
+        await node.expect_error("read", "kv/token", "revoked")
+        await node.expect_error("read", "gone/payroll")
+    assert await read_notes(node) == [
+        ("auth/approle/", "invalid role or secret ID"),
+        ("kv/", "permission denied: invalid token"),
+        ("", "no handler for route ... route entry not found."),
+    ]
+
+
+async def test_note_has_the_reason_that_a_login_does_not_tell_its_caller(node):
+    await node.request("update", "sys/auth/approle", type="approle")
+    for _ in range(2):
+        await keep_failing(node, "update", "auth/approle/login", "", role_id="a", secret_id="b")
+    reason = "The user is locked out after too many failed logins."
+    assert await read_notes(node) == [("auth/approle/", f"permission denied: {reason}")]
+
+
+async def test_error_of_an_inline_login_is_not_quoted(node):
+    await create_namespaces(node, "team")
+    await node.request("update", "team/sys/auth/approle", type="approle")
+    await keep_failing(node, "read", "kv/a", "", headers={PATH_HEADER: "team/auth/approle/login"})
+    assert await read_notes(node) == [("", "inline authentication failed")]
+
+
+async def test_polled_secret_and_occasional_denials_are_no_note(node):
+    await keep_failing(node, "read", "kv/missing")
+    for _ in range(5):
+        node.time += 5
+        await node.expect_error("read", "kv/a", "revoked")
+        await node.expect_error("read", "kv/missing")
+    assert await read_notes(node) == []
+
+
+async def test_errors_of_a_tenant_are_no_note(node):
+    await create_namespaces(node, "team")
+    await keep_failing(node, "update", "team/sys/mounts/a", type="unknown")
+    assert await read_notes(node) == []
+
+
+@pytest.mark.parametrize(
+    ("error", "path", "is_visible"),
+    [
+        (QuotedError("it broke", "kv/"), "kv/team/*", True),
+        (QuotedError("it broke", "kv/"), "sys/mounts", True),
+        (QuotedError("it broke", "kv/"), "kv2/*", False),
+        (QuotedError("it broke", "kv/"), "sys/auth", False),
+        (QuotedError("it broke", "kv/"), "sys/monitor", False),
+        (QuotedError("it broke", "auth/jwt/"), "sys/auth", True),
+        (QuotedError("it broke", "auth/jwt/"), "sys/mounts", False),
+        (QuotedError("it broke", is_logged=True), "sys/monitor", True),
+        (QuotedError("it broke", is_logged=True), "sys/mounts", False),
+        (QuotedError("it broke"), "kv2/*", True),
+    ],
+)
+async def test_note_needs_access_to_its_mount_or_to_the_log(node, error, path, is_visible):
+    rules = "".join(f'path "{each}" {{ capabilities = ["read"] }}\n' for each in ("sys/problems", path))
+    token = await create_token(node, "", rules)
+    for _ in range(3):
+        node.time += 6
+        node.core.host.metrics.record_error(error)
+    assert await read_notes(node, token) == [(error.mount, "it broke") if is_visible else ("", HIDDEN)]
+
+
+# --- a cluster
+
+
+@pytest.mark.slow
+def test_errors_of_a_standbys_workers_listeners_and_log_reach_the_active_node(tmp_path):
+    cluster = KVCluster(tmp_path, 2, binary=write_workers_only_command(tmp_path), environment=PATIENT)
+    try:
+        cluster.bootstrap()
+        cluster.eventually(lambda: all(len(workers(node)) == 2 for node in cluster), "all workers serve")
+        (standby,) = cluster.standbys()
+        cluster.root(standby, "POST", "sys/auth/jwt", {"type": "jwt"})
+        unreachable = {"jwks_url": f"http://127.0.0.1:{free_port()}/keys"}
+
+        def wait_for_note(node, text, *request, token=cluster.token):
+            notes = []
+
+            def is_quoted():
+                standby.request(*request, token=token)
+                time.sleep(0.2)
+                notes[:] = cluster.root(standby, "GET", "sys/problems").data["notes"]
+                return any(each["node"] == node.name and text in each["summary"] for each in notes)
+
+            wait_for(is_quoted, lambda: notes, 90)
+
+        wait_for_note(standby, "permission denied: invalid token", "GET", "cubbyhole/a", token="revoked")
+        wait_for_note(standby, "cannot write to a path ending in ...", "POST", "cubbyhole/a/", {})
+        wait_for_note(cluster.leader(), "configuration rejected", "POST", "auth/jwt/config", unreachable)
+        assert "notes" not in standby.request("GET", "sys/problems/public").data
+    finally:
+        cluster.close()
