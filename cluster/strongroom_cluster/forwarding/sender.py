@@ -2,7 +2,6 @@
 
 import asyncio
 import errno
-import os
 import socket
 import ssl
 from collections import deque
@@ -30,27 +29,18 @@ from strongroom_cluster.forwarding.link import PROTOCOLS, ForwardLink
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.tls.certificates import CertificateInvalid, ReleaseUnsupported
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
-from strongroom_cluster.tls.dial import dial_peer
+from strongroom_cluster.tls.dial import describe_dial_error, dial_peer
 from strongroom_cluster.tls.rejections import RejectionLog
 
 CONNECT_TIMEOUT_SECONDS: Final = 1.0
 UNREACHABLE_AFTER_SECONDS: Final = 5.0
 """How long all dials must fail before a peer is unreachable. A dead active node is replaced sooner."""
 
-DIAL_TIMEOUT: Final = "timeout"
-"""The entry in `dial_errors` if the connection or its handshake did not complete in time."""
-
 IN_FLIGHT_MAX: Final = 8192
 """One for each connection of a listener. Requests then wait in the receiver's queue, which is fair, and not here."""
 
 IN_FLIGHT_BYTES_MAX: Final = 64 << 20
 WAITING_REQUESTS_MAX: Final = 4096
-
-
-def _describe_dial_error(error: BaseException) -> str:
-    if isinstance(error, OSError) and not isinstance(error, ssl.SSLError) and error.errno:
-        return os.strerror(error.errno)  # asyncio's own text lacks the cause
-    return str(error) or (DIAL_TIMEOUT if isinstance(error, TimeoutError) else "the connection was closed")
 
 
 class ForwardSender:
@@ -184,6 +174,7 @@ class ForwardSender:
         if dial.cancelled():
             return
         error = dial.exception()
+        self.dial_errors[target[0]] = "" if error is None else describe_dial_error(error, target[1])
         self._record_dial(target[0], error)
         if isinstance(error, ReleaseUnsupported):
             return  # the cluster port logs it, once for all protocols
@@ -197,7 +188,6 @@ class ForwardSender:
     def _record_dial(self, peer: str, error: BaseException | None) -> None:
         now = asyncio.get_running_loop().time()
         self._unreachable_hosts.discard(peer)
-        self.dial_errors[peer] = "" if error is None else _describe_dial_error(error)
         if error is None or any(link.peer == peer and link.is_usable for link in self._links.values()):
             self._failing_since.pop(peer, None)
             self.unreachable_peers.discard(peer)

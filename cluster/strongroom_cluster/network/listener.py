@@ -11,6 +11,7 @@ from typing import Any, Final, cast
 
 from strongroom_cluster.tls.certificates import CertificateInvalid, identify_peer, is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
+from strongroom_cluster.tls.dial import describe_dial_error
 from strongroom_cluster.tls.rejections import RejectionLog
 
 # Each handshake costs a signature, so more at once would let unauthenticated clients saturate the event loop. The
@@ -121,14 +122,16 @@ class ClusterListener:
         """Perform the TLS handshake with an unauthenticated client."""
         try:
             async with asyncio.timeout(self._handshake_timeout_seconds):
+                if not await _wait_for_first_byte(client_socket):
+                    return  # a TCP probe, such as the active node's of a silent member
                 await asyncio.get_running_loop().connect_accepted_socket(
                     lambda: dispatcher, client_socket, ssl=self._context
                 )
         except (OSError, TimeoutError) as error:
             if isinstance(error, ConnectionError) and self.rejection_log.unsupported_peers:
                 return  # such a peer hangs up before it sends its certificate, and has been reported
-            reason = str(error) or ("timeout" if isinstance(error, TimeoutError) else "the peer closed the connection")
-            self.rejection_log.report_rejection(f"TLS handshake failed: {reason}", dispatcher.remote_address)
+            reason = f"TLS handshake failed: {describe_dial_error(error)}"
+            self.rejection_log.report_rejection(reason, dispatcher.remote_address)
 
     def _on_handshake_done(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket, host: str) -> None:
         self._handshakes[host] -= 1
@@ -237,6 +240,23 @@ class _ALPNDispatcher(asyncio.Protocol):
         self._listener.unregister_connection(self)
         if self._link is not None:
             self._link.connection_lost(exc)
+
+
+async def _wait_for_first_byte(client_socket: socket.socket) -> bool:
+    """Return whether the client sends anything before it disconnects. The bytes stay in the socket."""
+    loop = asyncio.get_running_loop()
+    while True:
+        try:
+            return bool(client_socket.recv(1, socket.MSG_PEEK))
+        except ConnectionError:
+            return False
+        except BlockingIOError:
+            readable = asyncio.Event()
+        loop.add_reader(client_socket.fileno(), readable.set)
+        try:
+            await readable.wait()
+        finally:
+            loop.remove_reader(client_socket.fileno())
 
 
 def bind_cluster_port(host: str, port: int) -> socket.socket:

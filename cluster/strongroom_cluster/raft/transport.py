@@ -34,7 +34,7 @@ from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.supervision import supervise_loop
 from strongroom_cluster.tls.certificates import RETIRED_CA_GRACE_SECONDS, CertificateInvalid, identify_peer, is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
-from strongroom_cluster.tls.dial import dial_peer
+from strongroom_cluster.tls.dial import describe_dial_error, dial_peer
 from strongroom_cluster.tls.rejections import RejectionLog
 from strongroom_storage.aligned_timers import sleep_aligned
 
@@ -256,7 +256,8 @@ class MTLSTransport:
                     if isinstance(error, ssl.SSLError | CertificateInvalid):
                         self.rejection_log.report_error(error, peer)
                     elif now() - last_connected_at >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
-                        self._receiver.on_unreachable(peer, hint or self._addresses[peer], str(error) or "no response")
+                        address = hint or self._addresses[peer]
+                        self._receiver.on_unreachable(peer, address, describe_dial_error(error, address))
             await asyncio.sleep(redial_seconds)
 
     async def _wait_until_disconnected(self, peer: str) -> None:

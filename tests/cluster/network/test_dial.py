@@ -6,9 +6,11 @@ import threading
 from functools import partial
 
 import pytest
+from structlog.testing import capture_logs
 from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 
+from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.raft.timeouts import RaftTimings
@@ -73,6 +75,13 @@ async def test_previous_address_survives_an_outage_but_not_a_change_or_deletion(
         await dial_name()
 
 
+async def test_address_without_a_host_causes_no_lookup(dns):
+    dns.responses.release()
+    with pytest.raises(OSError, match="no host"):
+        await dial.dial_peer(":443", connect)
+    assert dns.query_count == 0
+
+
 async def test_ip_address_needs_no_lookup(dns):
     assert (await dial.dial_peer("[fd00::1]:8201", connect), dns.query_count) == ("fd00::1", 0)
 
@@ -124,3 +133,40 @@ async def test_later_lookups_start_no_thread(dns, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(threading.Thread, "start", lambda _thread: pytest.fail("a thread was started"))
         assert await dial_name() == "127.0.0.2"
+
+
+async def test_dial_that_times_out_in_its_lookup_blames_the_lookup_and_its_late_failure_is_logged(dns):
+    sender = ForwardSender(issue_node_certificate(generate_ca(), "n1"), 0.001)
+    with pytest.raises(ForwardRejected):
+        await sender.forward("n2", "localhost:8201", {}, b"", 60)
+    assert sender.dial_errors["n2"] == "cannot resolve localhost: the name server has not responded"
+    dns.error_code = socket.EAI_AGAIN
+    with capture_logs() as logs:
+        dns.responses.release()
+        await wait_until(lambda: logs)
+    assert [(line["log_level"], line["reason"]) for line in logs] == [
+        ("warning", "cannot resolve localhost: lookup failed")
+    ]
+    with pytest.raises(ForwardRejected):
+        await sender.forward("n2", "localhost:8201", {}, b"", 60)
+    assert sender.dial_errors["n2"] == "cannot resolve localhost: lookup failed"
+
+
+@pytest.mark.parametrize(("error_code", "count"), [(socket.EAI_AGAIN, 6), (socket.EAI_NONAME, 1)])
+async def test_outage_is_logged_more_often_than_the_missing_name_of_a_restarting_pod(
+    dns, monkeypatch, error_code, count
+):
+    dns.error_code = error_code
+    dns.responses.release(12)
+    with capture_logs() as logs:
+        for seconds in range(0, 60, 5):
+            monkeypatch.setattr(dial, "monotonic", partial(float, seconds))
+            with pytest.raises(OSError, match="cannot resolve"):
+                await dial_name()
+    assert len(logs) == count
+
+
+async def test_timeout_after_a_successful_lookup_is_a_timeout(dns):
+    dns.responses.release()
+    await dial_name()
+    assert dial.describe_dial_error(TimeoutError(), "localhost:8201") == dial.DIAL_TIMEOUT

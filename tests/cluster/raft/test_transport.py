@@ -174,7 +174,7 @@ async def test_unreachable_member_address_is_reported(monkeypatch) -> None:
     recorder, node = EventRecorder(), create_transport("n1", n2=address)
     node.listen(recorder)
     await until(recorder, lambda: recorder.events)
-    assert recorder.events[0].startswith(f"n2 at {address}: [Errno 111]")
+    assert recorder.events[0] == f"n2 at {address}: Connection refused"
     await node.shut_down()
 
 

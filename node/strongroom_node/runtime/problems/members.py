@@ -12,9 +12,8 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from strongroom_cluster.forwarding.sender import DIAL_TIMEOUT
 from strongroom_cluster.health.conditions import Condition
-from strongroom_cluster.tls.dial import dial_peer
+from strongroom_cluster.tls.dial import DIAL_TIMEOUT, dial_peer
 from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
 from strongroom_node.problems.declared import database, nodes
