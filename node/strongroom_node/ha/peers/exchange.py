@@ -40,6 +40,10 @@ class Participant:
         """Return whether most voters stay in service without this node."""
         return False
 
+    def describe_forwarding_error(self, _node_id: str) -> str:
+        """Return why a node cannot connect to the active node."""
+        return ""
+
     def describe_slowness(self, _node_id: str) -> str:
         """Return the likely cause of a node's slowness, or "" if it is unknown."""
         return ""

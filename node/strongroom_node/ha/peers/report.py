@@ -48,6 +48,8 @@ class PeerReport(Struct, frozen=True, omit_defaults=True):
     """Random for each start of the server, and only in its first reports."""
     receiver_restarts: Restarts | None = None
     """Only if the receiver keeps restarting."""
+    forwarding_error: str = ""
+    """Why it cannot connect to the active node. Only with the condition `forwarding_failing`."""
 
 
 _decode = msgpack.Decoder(PeerReport).decode

@@ -13,7 +13,7 @@ from strongroom_cluster.health.conditions import Condition, NodeConditions
 from strongroom_cluster.health.slowness import Pace, SlowCondition, SlownessJudge, count_votes
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, StatusTracker
 from strongroom_node.ha.peers.exchange import INTERVAL_SECONDS, Participant
-from strongroom_node.ha.peers.last_words import RestartHistory, build_quote, select_cause
+from strongroom_node.ha.peers.last_words import RestartHistory, build_quote, clean_quote, select_cause
 from strongroom_node.ha.peers.pace import PaceMeter
 from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
 from strongroom_node.problems.problem import Problem
@@ -26,6 +26,9 @@ _log = structlog.get_logger("core.ha")
 
 VOTE_TTL_SECONDS: Final = 15.0
 """How long a vote counts, and how long a slow node may be silent. Its messages can take several seconds."""
+
+ONE_WAY_ROUNDS: Final = 10
+"""Rounds without a response before each warning. A stopped peer counts as silent sooner, and causes none."""
 
 _RUN_ID_SECONDS: Final = 30.0  # enough for every reachable peer to get a report
 
@@ -77,6 +80,7 @@ class MemberParticipant(Participant):
         self._run_id = random_bytes(8).hex()
         self._run_id_until = inf
         self._peer_restarts: defaultdict[str, RestartHistory] = defaultdict(RestartHistory)
+        self._unanswered_rounds: dict[str, int] = {}  # by reporting peer, since its last response
         member.store.conditions.add_detector(Condition.SLOW, lambda: self._condition.is_present)
 
     def reset(self) -> None:
@@ -110,6 +114,7 @@ class MemberParticipant(Participant):
     def record_response(self, node_id: str, report: PeerReport) -> None:
         """Record a peer's report."""
         self._record_report(node_id, report)
+        self._unanswered_rounds.pop(node_id, None)
         if report.is_echo_accepted:
             self._echo_accepted_at = self._monotonic()
 
@@ -139,7 +144,29 @@ class MemberParticipant(Participant):
             is_stopping=self.is_stopping,
             run_id=self._run_id if now < self._run_id_until else "",
             receiver_restarts=None if restarts is None else restarts.describe(now),
+            forwarding_error=self._find_forwarding_error() if Condition.FORWARDING_FAILING in conditions else "",
         )
+
+    # --- connections
+
+    def describe_forwarding_error(self, node_id: str) -> str:
+        """Return why a node cannot connect to the active node, or "" if that is unknown."""
+        if node_id == self._node_id:
+            return self._find_forwarding_error()
+        report = self.find_last_report(node_id)
+        return "" if report is None else clean_quote(report.forwarding_error)
+
+    def _find_forwarding_error(self) -> str:
+        return clean_quote(self._store.peer_connections.find_dial_error(self._store.log.leader or ""))
+
+    def _log_one_way_peers(self) -> None:
+        """Log the peers whose queries arrive while this node's get no response, as with a blocked cluster port."""
+        rounds = {node_id: self._unanswered_rounds.get(node_id, 0) + 1 for node_id in self._statuses.list_reports()}
+        self._unanswered_rounds = rounds
+        for node_id, count in rounds.items():
+            if count % ONE_WAY_ROUNDS == 0:
+                error = self._store.peer_connections.find_dial_error(node_id) or "no response on an open connection"
+                _log.warning("cannot reach the cluster port of a running peer", reason=f'node "{node_id}": {error}')
 
     # --- last words
 
@@ -197,6 +224,7 @@ class MemberParticipant(Participant):
 
     def start_round(self, timer_delay_seconds: float) -> None:
         """Measure this node's pace, vote, and count all votes."""
+        self._log_one_way_peers()
         now = self._monotonic()
         leader = self._store.log.leader
         self._pace = self._meter.measure(self._measure_sync(), timer_delay_seconds, is_slow=self._condition.is_present)

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
@@ -35,7 +36,8 @@ class Member:
         self.echoes = []
         self.coordination = cluster
         self.store = SimpleNamespace(log=cluster, conditions=ConditionMonitor(), disk_watch=DiskWatch())
-        for condition in (Condition.DISK_HUNG, Condition.DISK_LOW):
+        self.store.peer_connections = SimpleNamespace(find_dial_error=self.find_dial_error)
+        for condition in (Condition.DISK_HUNG, Condition.DISK_LOW, Condition.FORWARDING_FAILING):
             self.store.conditions.add_detector(condition, lambda condition=condition: self.condition == condition)
         self.statuses = StatusTracker(name, NodeStatus, lambda: cluster.now)
         self.participant = MemberParticipant(self, self, measure_sync=float, monotonic=lambda: cluster.now)
@@ -51,6 +53,10 @@ class Member:
 
     def measure(self, *_seconds, is_slow):
         return self.pace
+
+    def find_dial_error(self, name):
+        is_closed = any(node.is_closed for node in self.coordination.nodes if node.name == name)
+        return f"cannot resolve {name}" if is_closed else ""
 
     def build_echo(self):
         return b"echo"
@@ -325,3 +331,22 @@ def test_steady_delay_of_another_peer_excuses_retransmissions_but_its_jitter_doe
         judge.record_sample("b", [0.0, delay], Pace())
     judge.vote({"a", "b"}, Pace(), None, 0.0)
     assert judge.slow_peers == slow_peers
+
+
+@pytest.mark.parametrize(("fault", "count"), [("is_closed", 4), ("is_frozen", 0)])
+async def test_peer_that_only_sends_is_logged_and_a_stopped_one_is_not(fault, count):
+    cluster, _, b, _ = await start_cluster()
+    b.set(**{fault: True})
+    with capture_logs() as logs:
+        await cluster.run(25)
+    reasons = [line["reason"] for line in logs if line["event"] == "cannot reach the cluster port of a running peer"]
+    assert reasons == ['node "b": cannot resolve b'] * count
+
+
+async def test_active_node_learns_why_a_standby_cannot_connect_to_it():
+    cluster, a, b, _ = await start_cluster()
+    assert a.participant.describe_forwarding_error("b") == ""
+    a.set(is_closed=True)
+    b.set(condition=Condition.FORWARDING_FAILING)
+    await cluster.run(1)
+    assert [node.participant.describe_forwarding_error("b") for node in (a, b)] == ["cannot resolve a"] * 2
