@@ -44,6 +44,9 @@ def test_nodes_that_pass_their_health_check_can_write_despite_a_one_way_firewall
         (first.folder / f"block-{ids[leader.address]}").touch()
         cluster.wait(lambda: cluster.health(first) == 503, "the standby leaves service")
         cluster.wait(lambda: ("forwarding_failing", ids[first.address]) in list_problems(), "the problem names it")
+        cluster.wait(
+            lambda: b"serves no writes: timeout" in cluster.root(leader, "GET", "sys/problems").raw, "its cause"
+        )
         assert cluster.leader() is leader
 
         (second.folder / f"block-{ids[leader.address]}").touch()

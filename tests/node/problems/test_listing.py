@@ -93,4 +93,8 @@ def test_failing_seal_is_the_first_warning_and_load_the_last():
 
 @pytest.mark.parametrize("code", ["reads_failing", "node_lagging"])
 def test_remedy_for_a_node_that_is_behind_starts_with_its_link(code):
-    assert "MTU" in report(code).remedy.partition(".")[0]
+    assert "ping -M do" in report(code).remedy.partition(".")[0]
+
+
+def test_no_remedy_names_the_mtu_without_evidence():
+    assert [code for code, each in TYPES_BY_CODE.items() if "MTU" in each.remedy] == []

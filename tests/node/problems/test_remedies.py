@@ -27,7 +27,7 @@ REMEDIES["web UI"] = re.search(r"(?s)\bremedy: (.*?)\brunbook:", UI_SOURCE)[1]
 WITHOUT_COMMAND = {
     # The repair is to a disk, a machine or the network.
     *("disk_hung", "disk_full", "disk_low", "disk_filling", "node_slow", "node_lagging", "reads_failing"),
-    *("forwarding_failing", "nodes_disconnected", "store_repaired", "connections_rejected"),
+    *("nodes_disconnected", "store_repaired", "connections_rejected"),
     # The repair is to another program, or to its files.
     *("log_blocked", "audit_device_failing", "audit_rotation_failing", "audit_undelivered"),
     *("database_full", "database_split", "database_log_repaired", "database_entries_restored"),

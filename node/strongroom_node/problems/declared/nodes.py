@@ -221,8 +221,8 @@ READS_FAILING: Final = ProblemType(
     "reads_failing",
     "warning",
     "The node cannot confirm that its data is current, so it serves no reads",
-    "Check its connection to the active node, or to the database, for lost packets and a wrong MTU. After a start, it"
-    " may only be catching up.",
+    'Check its connection to the active node, or to the database: "ping -M do -s 1472 HOST" shows whether large packets'
+    " are lost. After a start, it may only be catching up.",
     DESCRIPTORS_EXHAUSTED.alert,
     delay_seconds=5,
     causes=("database_diverged", "disk_hung", "disk_full", "disk_low", "store_corrupt"),
@@ -232,8 +232,8 @@ FORWARDING_FAILING: Final = ProblemType(
     "forwarding_failing",
     "warning",
     "The node cannot connect to the active node, so it serves no writes",
-    "Check that it resolves the active node's name, and that the cluster port is open in both directions. If either"
-    " node logs that TLS handshakes time out, check the MTU between them.",
+    '"journalctl -u strongroom -p warning" as root on its host has the reason. The node must resolve the active'
+    " node's name, and reach its cluster port.",
     DESCRIPTORS_EXHAUSTED.alert,
 )
 
@@ -260,8 +260,8 @@ NODE_LAGGING: Final = ProblemType(
     "node_lagging",
     "warning",
     "The node does not keep up with the active node",
-    "Check its disk and CPU, and its network for lost packets and a wrong MTU. After a start, it may only be"
-    " catching up.",
+    'Check its disk, CPU and network: "ping -M do -s 1472 HOST" shows whether large packets are lost. After a start, it'
+    " may only be catching up.",
     DESCRIPTORS_EXHAUSTED.alert,
     delay_seconds=10,
 )

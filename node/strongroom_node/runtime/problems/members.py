@@ -180,7 +180,8 @@ class MemberChecks:
         if Condition.DATABASE_DIVERGED in conditions:  # it knows no leader
             return database.DATABASE_DIVERGED.report(node=node_id, since=since)
         if Condition.FORWARDING_FAILING in conditions:
-            return nodes.FORWARDING_FAILING.report(node=node_id, since=since)
+            reason = self._member.participant.describe_forwarding_error(node_id)
+            return nodes.FORWARDING_FAILING.report(reason, node=node_id, since=since)
         api_state, cluster_state = self._port_states.get(node_id, ("", ""))
         if (api_state, cluster_state) == (_OPEN, _CLOSED):
             return nodes.NODE_SEALED.report("it runs, but its cluster port is closed", node=node_id, since=since)

@@ -82,6 +82,7 @@ def check_conditions(core: Core) -> Iterator[Problem]:
     details: dict[str, str] = {
         Condition.AUDIT_FAILING: core.audit_manager.writer.failure_reason,
         Condition.SLOW: core.peer_exchange.participant.describe_slowness(core.cluster.node_id),
+        Condition.FORWARDING_FAILING: core.peer_exchange.participant.describe_forwarding_error(core.cluster.node_id),
         Condition.CLOCK_WRONG: skew,
         Condition.CERTIFICATE_INVALID: next(iter(core.host.list_renewal_errors().values()), ""),
         Condition.DISK_FULL: directory,
