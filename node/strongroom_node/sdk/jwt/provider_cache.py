@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, Generic, TypeVar
 
+import structlog
+
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.web import WebRequestFailed
 
@@ -15,6 +17,8 @@ REFRESH_INTERVAL_SECONDS_MIN: Final = 5.0
 """Minimum interval between requests. Tokens with forged key IDs cause at most twelve requests a minute."""
 
 T = TypeVar("T")
+
+_log = structlog.get_logger("auth")
 
 
 class ProviderCache(Generic[T]):
@@ -38,7 +42,7 @@ class ProviderCache(Generic[T]):
         """Return the response, refreshing it first if it has expired or the predicate `is_enough` rejects it.
 
         The refresh is skipped if one was attempted within REFRESH_INTERVAL_SECONDS_MIN. Raises UpstreamFailed if there
-        is no response, or only one older than STALE_SECONDS_MAX.
+        is no response, only one older than STALE_SECONDS_MAX, or only an insufficient one after a failed refresh.
         """
         cached = self._get_usable_response()
         is_insufficient = cached is None or not is_enough(cached)
@@ -48,7 +52,7 @@ class ProviderCache(Generic[T]):
                 if abs(self._now() - self._last_attempt_at) >= REFRESH_INTERVAL_SECONDS_MIN:
                     await self._refresh()
         cached = self._get_usable_response()
-        if cached is None:
+        if cached is None or (self._failure and not is_enough(cached)):
             raise UpstreamFailed(f"the request to the provider failed: {self._failure}")
         return cached
 
@@ -61,5 +65,8 @@ class ProviderCache(Generic[T]):
             self._cached, self._cached_at = await self._fetch(), self._now()
         except WebRequestFailed as error:
             self._failure = str(error)
+            _log.warning("request to an identity provider failed", reason=self._failure)
+        else:
+            self._failure = ""
         finally:
             self._last_attempt_at = self._now()

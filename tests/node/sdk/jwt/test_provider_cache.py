@@ -70,3 +70,16 @@ async def test_stale_value_is_served_for_a_limited_time_during_an_outage(provide
         await provider.cache.get()
     provider.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
     assert await provider.cache.get()
+
+
+async def test_insufficient_value_is_replaced_by_the_failure_until_the_provider_recovers(provider):
+    await provider.cache.get()
+    provider.is_unreachable = True
+    provider.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
+    for _ in range(2):  # with and without a request
+        with pytest.raises(UpstreamFailed, match="cannot connect"):
+            await provider.cache.get(lambda _: False)
+    assert await provider.cache.get(lambda _: True) == 1
+    provider.is_unreachable = False
+    provider.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
+    assert await provider.cache.get(lambda _: False) == 3
