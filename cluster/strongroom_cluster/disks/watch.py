@@ -107,6 +107,7 @@ class DiskThread:
         """Start an operation, and call `on_done` on the event loop when it ends, however late that is.
 
         With `should_wait`, block for up to one tick, so that a fast operation ends before this method returns.
+        If no thread can start, the operation fails at once with that error.
         """
         self._work = work
         if should_wait and self._is_volatile:
@@ -114,7 +115,12 @@ class DiskThread:
         elif self._thread is not None:
             self._jobs.put(self._run_work)
         else:
-            self._submit(self._run_work)
+            try:
+                self._submit(self._run_work)
+            except RuntimeError as error:  # the caller has taken a batch, whose waiters only `on_done` can fail
+                self._work = _do_nothing
+                on_done(0.0, error)
+                return
         if should_wait and self._result_lock.acquire(True, TICK_SECONDS):  # keywords would double the cost of the call
             self._watch.health.record_instant()
             on_done(*self._result)

@@ -115,7 +115,11 @@ class SpoolWriter:
         records, self._batch = self._batch, []
         self._in_flight_future, self._future = self._future, None
         # Encode and hash on the event loop. This work holds the GIL, so moving it to the thread would gain nothing.
-        write = partial(self._spool.write, self._spool.encode_records(records))
+        try:
+            write = partial(self._spool.write, self._spool.encode_records(records))
+        except MemoryError as error:
+            self._handle_write_result(0.0, error)
+            return
         self._thread.start(write, self._handle_write_result, should_wait=not self._sync_speed.is_slow)
 
     def _handle_write_result(self, duration_seconds: float, error: Exception | None) -> None:
@@ -130,7 +134,7 @@ class SpoolWriter:
                 future.resolve(0)
             self._on_written()
         else:
-            failure = self._report_failure(str(error))
+            failure = self._report_failure(str(error) or type(error).__name__)
             if future is not None:
                 future.fail(failure)
         if (self._batch or self._future is not None) and not self._thread.is_busy:

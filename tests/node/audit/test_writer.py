@@ -54,3 +54,23 @@ async def test_hung_write_fails_its_waiters_and_their_records_are_stored_when_th
     await writer.record([("later", b"{}")])
     await writer.close()
     assert [device for device, _ in written] == ["in flight", "queued", "later"]
+
+
+@pytest.mark.parametrize("error", [RuntimeError("can't start new thread"), MemoryError()], ids=["thread", "memory"])
+async def test_batch_that_cannot_start_fails_with_the_reason_and_the_next_one_is_written(monkeypatch, error):
+    def fail(_):
+        raise error
+
+    written = []
+    spool = SimpleNamespace(is_full=False, encode_records=list, write=written.extend, close=list)
+    writer = SpoolWriter(spool, list, DiskWatch())
+    with monkeypatch.context() as patch:
+        patch.setattr(*((spool, "encode_records") if type(error) is MemoryError else (threading.Thread, "start")), fail)
+        future = writer.record([("lost", b"{}")])
+    with pytest.raises(AuditWriteFailed):
+        await future
+    assert writer.is_failing
+    assert writer.failure_reason in {"can't start new thread", "MemoryError"}
+    await writer.record(RECORDS)
+    await writer.close()
+    assert written == RECORDS
