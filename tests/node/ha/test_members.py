@@ -4,6 +4,7 @@ import base64
 from types import SimpleNamespace
 
 import pytest
+from structlog.testing import capture_logs
 
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.membership import Members
@@ -109,6 +110,15 @@ async def test_join_with_the_id_of_a_responding_voter_changes_nothing(active):
     with pytest.raises(BadRequest, match="responded recently"):
         await active.join(JoinCandidate("b", "other:8201"))
     assert (active.log.history, active.node_records.all()) == ([], {})
+
+
+@pytest.mark.parametrize(("version", "count"), [("1.0", 1), ("", 0)], ids=["has run", "repeats its first join"])
+async def test_member_that_rejoins_with_an_empty_store_is_logged_as_a_warning(active, version, count):
+    active.log.silent.add("x")
+    await active.node_records.store_record("x", NodeRecord(version=version))
+    with capture_logs() as logs:
+        await active.join(JoinCandidate("x", "x:8201"))
+    assert [line["node_id"] for line in logs if line["log_level"] == "warning"] == ["x"] * count
 
 
 @pytest.mark.parametrize("node_id", ["b", "x"])

@@ -112,7 +112,8 @@ class JoinAdmission:
         members = self._log.members
         require_admissible(members, candidate, self._log.list_peers())
         self._membership.require_no_restore_in_progress()
-        if self._node_records.find(candidate.node_id).version:  # an attempt to join stores no version
+        has_run = bool(self._node_records.find(candidate.node_id).version)  # an attempt to join stores no version
+        if has_run:
             await self._node_records.departures.record([candidate.node_id])
         await self._node_records.store_record(
             candidate.node_id,
@@ -124,6 +125,12 @@ class JoinAdmission:
                 lambda current: _remove_member_with_same_id(current, candidate, self._log.list_peers())
             )
             _log.info("member with the same node ID removed before it rejoins", node_id=candidate.node_id)
+            if has_run:
+                _log.warning(
+                    "member joins again with an empty store",
+                    node_id=candidate.node_id,
+                    reason="its storage directory was emptied or replaced, or its data volume is not mounted",
+                )
         await self._membership.change(lambda current: _add_candidate(current, candidate))
 
     def _get_challenger(self) -> JoinChallenger:

@@ -13,8 +13,10 @@ import pytest
 import trustme
 from hypothesis import given
 from hypothesis import strategies as st
+from structlog.testing import capture_logs
 from support.harness.edge import Client, Edge, build_listener, edge, message
 
+from strongroom_node.http.server import acceptor
 from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
 from strongroom_node.http.settings import ProxyProtocol, Timeouts, TLSSettings
 from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, parse_proxy_header
@@ -336,6 +338,21 @@ async def test_truncated_proxy_header_closes_the_connection(part):
         client.send(part)
         client.writer.write_eof()
         await wait_until_closed(client)
+
+
+@pytest.mark.parametrize(
+    ("authorized", "headers", "count"),
+    [(HERE, [b"", b""], 1), (HERE, [V1, b""], 0), (ELSEWHERE, [b""], 0)],
+    ids=["balancer sends none", "direct client on the balancer's host", "direct client elsewhere"],
+)
+async def test_missing_proxy_header_of_a_balancer_is_logged_once(monkeypatch, authorized, headers, count):
+    monkeypatch.setattr(acceptor, "MISSING_HEADER_SECONDS", 0)
+    async with edge(proxy_protocol=ProxyProtocol("allow_authorized", authorized)) as node:
+        monkeypatch.setattr(acceptor, "MISSING_HEADER_SECONDS", 3600)
+        with capture_logs() as logs:
+            for header in headers:
+                assert (await (await node.connect()).request(header + message("GET", "/v1/a"))).status == 200
+    assert sum("PROXY header" in line["event"] for line in logs) == count
 
 
 async def test_missing_proxy_header_times_out():
