@@ -30,7 +30,8 @@ def describe_failure(error: Exception, url: str, peer: str) -> str:  # noqa: PLR
         case TimeoutError():
             return "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
         case socket.gaierror():
-            return f"dial tcp: lookup {peer.removeprefix('tcp ').rpartition(':')[0]}: no such host"
+            reason = "temporary failure in name resolution" if error.errno == socket.EAI_AGAIN else "no such host"
+            return f"dial tcp: lookup {peer.removeprefix('tcp ').rpartition(':')[0]}: {reason}"
         case EOFError():
             return (
                 "EOF"

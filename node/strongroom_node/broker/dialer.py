@@ -97,8 +97,8 @@ def describe_error(error: Exception) -> str:
             return f"TLS failed ({(error.reason or 'invalid data').lower().replace('_', ' ')})"
         case TimeoutError():
             return "timed out"
-        case socket.gaierror():
-            return "no such host"
+        case socket.gaierror(errno=number):
+            return "temporary failure in name resolution" if number == socket.EAI_AGAIN else "no such host"
         case OSError(errno=int(number)):
             return os.strerror(number).lower()
         case _:

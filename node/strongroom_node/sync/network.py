@@ -60,6 +60,7 @@ async def require_allowed_address(url: str, settings: Mapping[str, Any]) -> None
     try:
         async with asyncio.timeout(RESOLVE_TIMEOUT_SECONDS):
             entries = await asyncio.get_running_loop().getaddrinfo(host, HTTPS_PORT, type=socket.SOCK_STREAM)
-    except OSError:
-        raise SystemUnreachable(f"{host} is unreachable: its name cannot be resolved") from None
+    except OSError as error:
+        reason = "the name server did not respond" if isinstance(error, TimeoutError) else error.strerror
+        raise SystemUnreachable(f"{host} is unreachable: its name cannot be resolved: {reason}") from None
     check_addresses(host, (str(entry[4][0]) for entry in entries), settings)

@@ -112,6 +112,7 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
     now = engine.system.now()
     matches = await engine.system.run_blocking(match_roles, roles, chain, datetime.fromtimestamp(now, UTC))
     revoked_chains: set[Chain] = set()  # many roles may share a CA
+    ocsp_failure = ""
     async for match in iter_time_sliced(matches):
         if match.chain in revoked_chains:
             continue
@@ -120,9 +121,12 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
             query = ocsp.OCSPQuery(
                 match.chain[0], match.chain[1], match.loaded_role.responders, role.ocsp_this_update_max_age
             )
-            if not await ocsp.passes_ocsp_check(
-                engine.web_client, role, query, engine.ocsp_cache, now, engine.get_config().ocsp_cache_size
-            ):
+            cache_size = engine.get_config().ocsp_cache_size
+            try:
+                if not await ocsp.passes_ocsp_check(engine.web_client, role, query, engine.ocsp_cache, now, cache_size):
+                    continue
+            except ocsp.OCSPStatusUnknown as error:
+                ocsp_failure = str(error)
                 continue
         revoking_crls = RecordScan(engine.view, CRLS.prefix, CRLS.decode, select=partial(_is_revoked, match.chain))
         await revoking_crls.load()
@@ -132,7 +136,7 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
         current_role = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
         if current_role is not None and current_role.role == role:
             return match
-    raise rejections.build_no_match_error()
+    raise rejections.build_no_match_error(ocsp_failure)
 
 
 def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> list[RoleMatch]:

@@ -56,6 +56,10 @@ def _build_cache_key(role: Role, leaf: x509.Certificate) -> CacheKey:
     return fingerprint, servers, signers, role.ocsp_query_all_servers, role.ocsp_this_update_max_age
 
 
+class OCSPStatusUnknown(Exception):
+    """No responder has given a usable status. The message says why, without an address."""
+
+
 class OCSPCache:
     """A bounded cache of the latest OCSP results."""
 
@@ -86,7 +90,7 @@ async def passes_ocsp_check(
     """Return whether a certificate passes the role's OCSP check.
 
     The first response with the status good or revoked decides, unless the role requires all servers to agree. If the
-    status cannot be determined, `ocsp_fail_open` decides.
+    status cannot be determined, a role with `ocsp_fail_open` passes, and any other raises OCSPStatusUnknown.
     """
     cache_key = _build_cache_key(role, query.leaf)
     cached = cache.find(cache_key, now)
@@ -94,38 +98,51 @@ async def passes_ocsp_check(
         return cached
     servers = (role.ocsp_servers_override or _read_responder_urls(query.leaf))[:SERVERS_MAX]
     results: list[tuple[bool, float]] = []
+    failure = "neither the certificate nor the role names a responder"
     for url in servers:
-        result = await _query_responder(client, url, query, now, retries=role.ocsp_max_retries)
-        if result is not None:
-            results.append(result)
-            if not result[0] or not role.ocsp_query_all_servers:
-                break
+        try:
+            result = await _query_responder(client, url, query, now, retries=role.ocsp_max_retries)
+        except OCSPStatusUnknown as error:
+            failure = str(error)
+            continue
+        results.append(result)
+        if not result[0] or not role.ocsp_query_all_servers:
+            break
     is_valid = all(is_status_good for is_status_good, _ in results)
     if not results or (is_valid and role.ocsp_query_all_servers and len(results) < len(servers)):
-        return role.ocsp_fail_open
+        if not role.ocsp_fail_open:
+            raise OCSPStatusUnknown(failure)
+        return True
     cache.put(cache_key, is_valid, min(expires_at for _, expires_at in results), cache_size_max or CACHE_SIZE_DEFAULT)
     return is_valid
 
 
 async def _query_responder(
     client: WebClient, url: str, query: OCSPQuery, now: float, *, retries: int
-) -> tuple[bool, float] | None:
-    """Return one server's result and its expiry, or None without a valid response. Retry 5xx and network errors."""
+) -> tuple[bool, float]:
+    """Return one server's result and its expiry. Retry 5xx and network errors. Raises OCSPStatusUnknown."""
     # SHA-1 only identifies the issuer here, and many responders support no other hash.
     request = ocsp.OCSPRequestBuilder().add_certificate(query.leaf, query.issuer, hashes.SHA1()).build()  # noqa: S303
     headers = {"Content-Type": "application/ocsp-request", "Accept": "application/ocsp-response"}
     body = request.public_bytes(Encoding.DER)
+    failure = f"no response within {SERVER_TIMEOUT_SECONDS:.0f} seconds"
     with suppress(TimeoutError):
         async with asyncio.timeout(SERVER_TIMEOUT_SECONDS):
             for attempt in range(1 + retries):
                 await asyncio.sleep(_RETRY_DELAY_SECONDS if attempt else 0)
-                with suppress(WebRequestFailed):
+                try:
                     response = await client.send_request("POST", url, headers=headers, body=body, is_idempotent=True)
-                    if response.status < 500:
-                        return (
-                            parse_ocsp_response(response.body, request, query, now) if response.status == 200 else None
-                        )
-    return None
+                except WebRequestFailed as error:
+                    failure = str(error)
+                    continue
+                if response.status == 200:
+                    if (result := parse_ocsp_response(response.body, request, query, now)) is not None:
+                        return result
+                    raise OCSPStatusUnknown("the response has no authentic and current status of this certificate")
+                failure = f"the responder returned status {response.status}"
+                if response.status < 500:
+                    break
+    raise OCSPStatusUnknown(failure)
 
 
 def parse_ocsp_response(

@@ -31,6 +31,9 @@ def build_untrusted_error(reason: str) -> BadRequest:
     return BadRequest(f"{_INVALID}: {reason}; {next(go_errors, _NO_MATCH)}")
 
 
-def build_no_match_error() -> BadRequest:
+def build_no_match_error(ocsp_failure: str = "") -> BadRequest:
     """Build the error for a trusted certificate that is revoked, or satisfies no role's constraints."""
-    return BadRequest(f"no chain matching all constraints could be found for this login certificate; {_NO_MATCH}")
+    detail = f"; its OCSP status is unknown: {ocsp_failure}" if ocsp_failure else ""
+    return BadRequest(
+        f"no chain matching all constraints could be found for this login certificate; {_NO_MATCH}{detail}"
+    )

@@ -6,6 +6,7 @@ import structlog
 
 from strongroom_node.auth.radius.engine import CONFIG, USERS, Config, RADIUSEngine, build_user_key
 from strongroom_node.auth.radius.exchange import RADIUSTimeout, is_password_accepted
+from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
@@ -72,8 +73,9 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
         if not is_normalized_username(username) or not await is_password_accepted(config, username, password):
             raise CredentialsInvalid("access denied by the authentication server")
     except (RADIUSTimeout, OSError, UnicodeError) as error:  # UnicodeError: an invalid host name
-        _log.warning("no response from the radius server", host=config.host, reason=str(error))
-        raise SystemUnreachable("the authentication server did not respond") from None
+        reason = describe_connection_error(error)
+        _log.warning("no response from the radius server", host=config.host, reason=reason)
+        raise SystemUnreachable(f"the authentication server did not respond: {reason}") from None
     finally:
         engine.logins_in_flight -= 1
     return _require_config(engine)  # reread, because it may have changed during the request

@@ -56,6 +56,7 @@ _TEMPORARY_CODES: Final = frozenset(
 _EXPIRY_CODES: Final = frozenset({"ExpiredToken", "InvalidToken", "TokenRefreshRequired"})
 _MISSING_BUCKET_CODES: Final = frozenset({"NoSuchBucket", "ContainerNotFound"})
 _TRANSPORT_FAILURES: Final = (
+    ("InvalidCertificate(Expired", SystemRejected, "its TLS certificate has expired"),
     ("InvalidCertificate", SystemRejected, "its TLS certificate is not trusted, or is for another name"),
     ("InvalidContentType", SystemRejected, "the endpoint does not use TLS"),
     ("BadScheme", SystemRejected, "the endpoint must use HTTPS"),

@@ -1,7 +1,5 @@
 """Database connection endpoints: `config/`, `reset/` and `reload/`."""
 
-import os
-import ssl
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import unquote
@@ -32,6 +30,7 @@ from strongroom_node.engines.database.statements import Dialect, StatementsField
 from strongroom_node.engines.database.tls_checks import reject_redis_tls_fields, require_tls_settings_to_apply
 from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
+from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
 from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
@@ -375,11 +374,8 @@ async def _verify_connection(database: Database) -> None:
     except RequestError as error:
         is_replaced = isinstance(error, PasswordRejected) and database.config.replaced_password_hash
         reason = "; ".join([*error.messages, *([PASSWORD_REPLACED_HINT] if is_replaced else [])])
-    except ssl.SSLCertVerificationError as error:  # an OSError whose errno is not a system error code
-        reason = f"the server's certificate is not trusted: {error.verify_message}"
     except OSError as error:
-        error_number = error.errno or 0
-        reason = os.strerror(error_number).lower() if error_number > 0 else str(error) or "the connection timed out"
+        reason = describe_connection_error(error)
     else:
         await session.close()
         return

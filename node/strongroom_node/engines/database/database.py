@@ -16,6 +16,7 @@ from strongroom_node.engines.database.plugins.port import (
 )
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.connections import HealthTracker
+from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error
 from strongroom_node.sdk.errors import RequestError, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.rotation.passwords import Account
 
@@ -180,7 +181,7 @@ class Database:
             except RequestError as error:
                 return "; ".join(error.messages)
             except OSError as error:
-                return type(error).__name__
+                return describe_connection_error(error)
             with suppress(OSError):
                 await session.close()
             return ""

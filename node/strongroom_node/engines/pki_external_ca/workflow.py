@@ -325,19 +325,20 @@ async def remove_all_txt_records(engine: ExternalCAEngine) -> None:
     """Remove the TXT values of a mount that is being disabled. Raises UpstreamFailed if some remain."""
     clients = DNSClients(engine)
     remaining_names: set[str] = set()
-    failed_providers: set[str] = set()
+    failures: dict[str, str] = {}  # by provider
     async for order_id in iter_time_sliced(ORDERS.names(engine.view)):
         for record in order.txt_records if (order := ORDERS.get(engine.view, order_id)) else ():
             try:
-                if record.provider not in failed_providers:
+                if record.provider not in failures:
                     await engine.system.require_active()
                     await clients.require(record).remove_value(record)
                     continue
-            except DNSFailed:
-                failed_providers.add(record.provider)  # each further call could take a whole timeout
+            except DNSFailed as error:
+                failures[record.provider] = str(error)  # each further call could take a whole timeout
             remaining_names.add(record.name)
     if remaining_names:
-        raise UpstreamFailed(f"these TXT records remain: {', '.join(sorted(remaining_names)[:20])}")
+        names = ", ".join(sorted(remaining_names)[:20])
+        raise UpstreamFailed(f"these TXT records remain: {names}; {next(iter(failures.values()))}")
 
 
 TASKS: Final = (TaskType(order_store.ORDER_TASK, advance_order), TaskType(order_store.CLEANUP_TASK, clean_up_order))

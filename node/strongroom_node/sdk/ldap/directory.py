@@ -1,11 +1,10 @@
 """A connection pool for an LDAP directory with one or more servers."""
 
 import asyncio
-import os
-import ssl
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
+from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.settings import Address, Settings
@@ -103,7 +102,7 @@ class Directory:
                 async with asyncio.timeout(self.settings.connection_timeout or None):
                     return await self._connect_to_server(address)
             except (OSError, UnicodeError, DirectoryFailed) as error:  # UnicodeError: an invalid host name
-                reasons.append(f'error connecting to host "{address.url}": {_describe_error(error)}')
+                reasons.append(f'error connecting to host "{address.url}": {describe_connection_error(error)}')
         raise Unreachable("; ".join(reasons))
 
     async def _connect_to_server(self, address: Address) -> Connection:
@@ -111,15 +110,3 @@ class Directory:
         tls = self._tls if address.has_tls or settings.starttls else None
         starts_tls = not address.has_tls and settings.starttls
         return await Connection.open(address.host, address.port, tls, settings.request_timeout, starts_tls=starts_tls)
-
-
-def _describe_error(error: Exception) -> str:
-    if isinstance(error, TimeoutError):
-        return "timed out"
-    if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not trusted: {error.verify_message}"
-    if isinstance(error, ssl.SSLError):
-        return "the TLS handshake failed"
-    if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
-        return os.strerror(error.errno).lower()
-    return str(error)

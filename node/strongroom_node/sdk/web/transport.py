@@ -4,6 +4,7 @@ import asyncio
 import os
 import socket
 import ssl
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import nullcontext, suppress
 from functools import lru_cache
@@ -16,6 +17,7 @@ from yarl import URL
 
 from strongroom_client.common.proxies import select_proxy
 from strongroom_cluster.write_tracker import record_external_call
+from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error, unwrap_connection_error
 from strongroom_node.sdk.web.response import (
     INTERNAL_ADDRESS_MESSAGE,
     WebDisconnected,
@@ -47,6 +49,38 @@ def _read_proxies(*_values: str | None) -> dict[str, str]:
     return getproxies_environment()
 
 
+_lookups_in_flight: Final[Counter[str]] = Counter()
+
+
+class _TrackedResolver(aiohttp.ThreadedResolver):
+    """Counts the lookups in flight by host, so that a timeout can be attributed to the name server."""
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[ResolveResult]:
+        _lookups_in_flight[host] += 1
+        try:
+            return await super().resolve(host, port, family)
+        finally:
+            _lookups_in_flight[host] -= 1
+            if not _lookups_in_flight[host]:
+                del _lookups_in_flight[host]
+
+
+class _LookupWatch:
+    """Records whether a request ended during its lookup. Enter it inside the session, whose end cancels the lookup."""
+
+    def __init__(self, url: str) -> None:
+        self._url = url
+        self.was_interrupted = False
+
+    async def __aenter__(self) -> None:
+        pass
+
+    async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        self.was_interrupted = error_type is asyncio.CancelledError and URL(self._url).raw_host in _lookups_in_flight
+
+
 class _PublicAddressResolver(AbstractResolver):
     """Resolves host names to public addresses only.
 
@@ -54,7 +88,7 @@ class _PublicAddressResolver(AbstractResolver):
     """
 
     def __init__(self) -> None:
-        self._resolver = aiohttp.ThreadedResolver()
+        self._resolver = _TrackedResolver()
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
@@ -97,7 +131,10 @@ async def _create_connector(url: str, referrer_url: str, proxy: str | None) -> a
 def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.ClientSession:
     """Open a session that stores no cookies, decompresses nothing and repeats no request."""
     session = aiohttp.ClientSession(
-        connector=connector, cookie_jar=aiohttp.DummyCookieJar(), auto_decompress=False, max_field_size=HEADER_BYTES_MAX
+        connector=connector or aiohttp.TCPConnector(resolver=_TrackedResolver()),
+        cookie_jar=aiohttp.DummyCookieJar(),
+        auto_decompress=False,
+        max_field_size=HEADER_BYTES_MAX,
     )
     # aiohttp would repeat every PUT, even one that creates a token, and possibly on another stale connection.
     session._retry_connection = False  # noqa: SLF001  -- it has no public switch
@@ -106,7 +143,8 @@ def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.Clie
 
 def open_pooled_session() -> aiohttp.ClientSession:
     """Open a session for many requests. The pool is unlimited, because `sdk.web` limits in-flight requests."""
-    return open_session(aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_CONNECTION_SECONDS))
+    connector = aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_CONNECTION_SECONDS, resolver=_TrackedResolver())
+    return open_session(connector)
 
 
 async def exchange(
@@ -132,12 +170,14 @@ async def exchange(
     """
     record_external_call()
     may_retry = method in _IDEMPOTENT_METHODS if is_idempotent is None else is_idempotent
+    lookup_watch = _LookupWatch(url)
 
     async def send(shared_session: aiohttp.ClientSession | None) -> WebResponse:
         proxy = None if unix_socket else select_proxy(url, _read_proxies(*map(os.environ.get, _PROXY_VARIABLES)))
         connector = aiohttp.UnixConnector(unix_socket) if unix_socket else await _create_connector(url, named_by, proxy)
         async with (
             nullcontext(shared_session) if shared_session and connector is None else open_session(connector) as session,
+            lookup_watch,
             session.request(
                 method,
                 url,
@@ -160,10 +200,11 @@ async def exchange(
                     raise
             return await send(None)  # the pool's other idle connections are probably closed too
     except TimeoutError:
-        raise WebRequestFailed(f"no response within {timeout_seconds:.0f} seconds") from None
+        subject = "the server's name cannot be resolved: " if lookup_watch.was_interrupted else ""
+        raise WebRequestFailed(f"{subject}no response within {timeout_seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
         reason = _describe_error(error)
-        raise (WebDisconnected if reason == _CONNECTION_CLOSED_REASON else WebRequestFailed)(reason) from None
+        raise (WebDisconnected if reason.startswith(_CONNECTION_CLOSED_REASON) else WebRequestFailed)(reason) from None
 
 
 async def _read_body(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
@@ -191,28 +232,38 @@ async def _read_response(response: aiohttp.ClientResponse, bytes_max: int, *, is
 
 _CONNECTION_CLOSED_REASON: Final = "the server closed the connection"
 _REASONS_BY_ERROR_TYPE: Final[tuple[tuple[type[Exception], str], ...]] = (
-    (aiohttp.ClientProxyConnectionError, "the proxy in HTTP_PROXY or HTTPS_PROXY cannot be reached"),
-    (aiohttp.ClientHttpProxyError, "the proxy in HTTPS_PROXY rejected the connection"),
     (aiohttp.InvalidURL, "the address is not a URL"),
-    (
-        aiohttp.ClientConnectorCertificateError,
-        "the server's certificate is not trusted, or does not match the host name",
-    ),
-    (aiohttp.ClientConnectorDNSError, "the server's name cannot be resolved"),
-    (aiohttp.ClientSSLError, "the TLS handshake with the server failed"),
+    (aiohttp.NonHttpUrlClientError, "the address does not begin with http:// or https://"),
     (aiohttp.ServerDisconnectedError, _CONNECTION_CLOSED_REASON),
     (aiohttp.ClientConnectionResetError, _CONNECTION_CLOSED_REASON),
+    (aiohttp.ClientPayloadError, "the response's body is truncated or malformed"),
+    (aiohttp.ClientResponseError, "the response is not HTTP, or its headers are too large"),
+    (ValueError, "the request's address or one of its headers is invalid"),
 )
 
 
 def _describe_error(error: Exception) -> str:
     """Describe a failure without the exception's own message, which contains the address."""
+    if isinstance(error, aiohttp.ClientConnectorError):
+        return _describe_connector_error(error)
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        return f"the proxy in HTTPS_PROXY rejected the connection with status {error.status}"
     for error_type, reason in _REASONS_BY_ERROR_TYPE:
         if isinstance(error, error_type):
             return reason
-    if isinstance(error, aiohttp.ClientConnectorError):
-        error_number = error.os_error.errno
-        return f"cannot connect: {os.strerror(error_number).lower() if error_number else 'no route'}"
+    # In TLS 1.3, a server rejects the client's certificate only after the client has completed its handshake.
+    if isinstance(error.__cause__, ssl.SSLError) and "ALERT" in (getattr(error.__cause__, "reason", "") or ""):
+        return f"{_CONNECTION_CLOSED_REASON}: {describe_connection_error(error.__cause__)}"
     if isinstance(error, aiohttp.ClientOSError):
         return _CONNECTION_CLOSED_REASON
-    return "the response is not HTTP, or its headers are too large"
+    return f"the request failed: {type(error).__name__}"
+
+
+def _describe_connector_error(error: aiohttp.ClientConnectorError) -> str:
+    cause = unwrap_connection_error(error)
+    # An error without a number lists the addresses, which failed in different ways.
+    has_addresses = type(cause) is OSError and not cause.errno
+    reason = "none of the server's addresses is reachable" if has_addresses else describe_connection_error(cause)
+    if isinstance(error, aiohttp.ClientProxyConnectionError):
+        return f"the proxy in HTTP_PROXY or HTTPS_PROXY cannot be reached: {reason}"
+    return reason if isinstance(cause, ssl.SSLError | socket.gaierror) else f"cannot connect: {reason}"

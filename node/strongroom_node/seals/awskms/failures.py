@@ -8,6 +8,7 @@ from typing import Final
 from botocore import exceptions
 
 from strongroom_node.sdk.cloud.aws.codes import OUTAGE_CODES
+from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error, unwrap_connection_error
 from strongroom_node.sdk.web.status import is_outage_status, is_throttling_status
 from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRefused, SealUnavailable, UnwrapFailed
 
@@ -56,16 +57,29 @@ _TRANSPORT_ERRORS: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ..
 """Errors of calls that got no response from AWS. The first match applies."""
 
 _CODE_CHARACTERS_MAX: Final = 64
+_UNKNOWN_CA_CODES: Final = frozenset({2, 18, 19, 20, 21})  # OpenSSL's X509_V_ERR codes for a missing or self-signed CA
 
 
 def classify_error(operation: str, error: Exception) -> SealError:
     """Return the seal error for an exception from an AWS operation such as `Encrypt`."""
     if isinstance(error, exceptions.ClientError):
         return _classify_error_response(error)
+    if cause := _describe_transport_cause(error):
+        return SealUnavailable(f"the AWS endpoint cannot be reached: {cause}")
     for exception_types, error_type, reason in _TRANSPORT_ERRORS:
         if isinstance(error, exception_types):
             return error_type(reason)
     return SealUnavailable(f"{operation} failed: {type(error).__name__}")
+
+
+def _describe_transport_cause(error: Exception) -> str:
+    """Describe the error that botocore has wrapped, unless the text in `_TRANSPORT_ERRORS` is as exact."""
+    if not isinstance(error, exceptions.EndpointConnectionError | exceptions.SSLError):
+        return ""
+    cause = unwrap_connection_error(error.kwargs.get("error") or error)
+    is_numbered = isinstance(cause, OSError) and cause.errno  # the message of any other error may have an address
+    is_unknown_ca = getattr(cause, "verify_code", None) in _UNKNOWN_CA_CODES
+    return describe_connection_error(cause) if is_numbered and not is_unknown_ca else ""
 
 
 def _classify_error_response(error: exceptions.ClientError) -> SealError:

@@ -180,3 +180,13 @@ async def test_role_is_rejected_if_ocsp_lacks_the_issuer_of_its_pinned_certifica
             await cert.request("update", "certs/web", {"certificate": pem, "ocsp_enabled": True})
     for pem, is_enabled in ((ann.pem + ca.pem, True), (ca.pem, True), (ann.pem, False)):
         assert await cert.request("update", "certs/web", {"certificate": pem, "ocsp_enabled": is_enabled}) is None
+
+
+@pytest.mark.parametrize(
+    ("status", "reason"), [(503, "returned status 503"), (404, "returned status 404"), (200, "no authentic")]
+)
+async def test_login_error_has_the_failure_of_the_responder(cert, ca, server, status, reason):
+    server.add_response("POST", "a", b"nonsense", status)
+    await cert.role("web", ca, ocsp_enabled=True, ocsp_servers_override=[f"{server.address}/v1/a"], ocsp_max_retries=0)
+    with pytest.raises(BadRequest, match=f"no chain matching .* its OCSP status is unknown: .*{reason}"):
+        await cert.login(ca.issue())

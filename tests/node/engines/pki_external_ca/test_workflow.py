@@ -398,7 +398,7 @@ async def test_values_that_a_disabled_mount_cannot_remove_are_named(mount, monke
         with pytest.raises(ClusterOnHold):
             await workflow.remove_all_txt_records(mount.engine)
     await mount.call("delete", "config/dns/rfc2136/zone")
-    with pytest.raises(UpstreamFailed, match=f"these TXT records remain: {RECORD}"):
+    with pytest.raises(UpstreamFailed, match=f"these TXT records remain: {RECORD}; .+"):
         await workflow.remove_all_txt_records(mount.engine)
 
 

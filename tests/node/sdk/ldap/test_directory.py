@@ -77,7 +77,7 @@ async def test_unreachable_server_fails_over_to_the_next(create_directory, slapd
     assert await create_directory(url=f"{unreachable_url},ldap://a..b,{slapd.url}").run(bind_as_ann)
     with pytest.raises(Unreachable, match=rf'error connecting to host "{unreachable_url}": .*refused'):
         await create_directory(url=unreachable_url).run(bind_as_ann)
-    with pytest.raises(Unreachable, match="its certificate is not trusted"):
+    with pytest.raises(Unreachable, match="certificate is not trusted"):
         await create_directory(url=slapd.tls_url).run(bind_as_ann)
 
 

@@ -143,8 +143,10 @@ async def _resolve_with_system(name: str) -> list[str]:
         except UnicodeError:  # not a valid name
             continue
         except OSError as error:
+            if error.errno == socket.EAI_AGAIN:
+                raise ACMEProblem("dns", f"the DNS query for {name} failed: no usable response") from None
             if error.errno != socket.EAI_NONAME:
-                break  # the name has no address, or the lookup failed
+                break  # the name has no address
             continue
         return [str(entry[4][0]) for entry in entries]
     return []
@@ -166,8 +168,9 @@ async def _query_dns(name: str, record_type: str, config: Config) -> list[str]:
         )
     except dns.resolver.NXDOMAIN:
         return []
-    except (dns.exception.DNSException, ValueError):  # ValueError: invalid resolver settings
-        raise ACMEProblem("dns", f"the DNS query for {name} failed") from None
+    except (dns.exception.DNSException, ValueError) as error:  # ValueError: invalid resolver settings
+        # The error's own message has the resolver's address, which an ACME client must not learn.
+        raise ACMEProblem("dns", f"the DNS query for {name} failed: {type(error).__name__}") from None
     if record_type == "TXT":
         return [b"".join(record.strings).decode(errors="replace") for record in dns_response]
     return [record.address for record in dns_response]

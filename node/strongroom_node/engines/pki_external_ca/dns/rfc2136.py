@@ -23,6 +23,7 @@ from dns.rdatatype import RdataType
 
 from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed, Obstacle, ProviderConfig
 from strongroom_node.engines.pki_external_ca.records import TXTRecord
+from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error
 from strongroom_node.sdk.names.hosts import parse_ip_address
 from strongroom_node.sdk.system import SystemView
 
@@ -166,8 +167,9 @@ class RFC2136Client:
             raise DNSFailed(f"the clock of {server} differs from ours by more than five minutes") from None
         except (dns.tsig.PeerError, dns.tsig.BadSignature):
             raise DNSFailed(f"{server} rejected the TSIG key: check its name, secret and algorithm") from None
-        except (OSError, EOFError, dns.exception.Timeout):
-            raise DNSFailed(f"{server} is unreachable over TCP") from None
+        except (OSError, EOFError, dns.exception.Timeout) as error:
+            reason = "timed out" if isinstance(error, dns.exception.Timeout) else describe_connection_error(error)
+            raise DNSFailed(f"{server} is unreachable over TCP: {reason}") from None
         except (dns.exception.DNSException, UnicodeError) as error:
             raise DNSFailed(f"the exchange with {server} failed: {type(error).__name__}") from None
 

@@ -470,7 +470,7 @@ async def test_absolute_name_takes_precedence_over_the_dns_search_list(monkeypat
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     assert await challenges.resolve_allowed_addresses("shop.dev", Config()) == ["192.0.2.1"]
     assert await challenges.resolve_allowed_addresses("db.team", Config()) == ["10.0.0.3"], "there is no such domain"
-    with pytest.raises(ACMEProblem, match="did not resolve to an IP address"):
+    with pytest.raises(ACMEProblem, match="failed: no usable response"):
         await challenges.resolve_allowed_addresses("busy.dev", Config())
 
 
