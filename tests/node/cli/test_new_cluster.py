@@ -122,6 +122,7 @@ def test_example_hosts_get_the_files_of_deploy_with_the_checklists_settings(gene
     for name in ("server.hcl", "install.sh", "strongroom.service", "sysusers.conf", "needrestart.conf"):
         assert (OUT / HOSTS[0] / name).read_text() == (PROJECT / "deploy/systemd" / name).read_text()
     config = load_node(HOSTS[1])
+    assert f"\nRequiresMountsFor={config.storage.raft.path} " in (OUT / HOSTS[1] / "strongroom.service").read_text()
     assert (config.ui, bool(config.undo_window), config.enable_unauthenticated_access) == (True, True, ())
     assert config.audit_devices[0].sink_options.keys() >= {"max_bytes", "max_duration", "max_files"}
     assert (outcome.err, outcome.out.count("operator unseal"), outcome.out.count("install.sh")) == ("", 3, 3)
