@@ -18,7 +18,12 @@ from strongroom_node.cli.streams import OutputFailed, Streams
 EXIT_UNKNOWN_COMMAND = 127
 EXIT_INTERRUPTED = 130
 PROGRAM_NAMES = frozenset({"bao", "strongroom", "vault"})
-NO_ACTIVE_NODE_ERRORS = ("cannot reach a majority", "no active Vault instance found", "no node is active")
+NO_ACTIVE_NODE_ERRORS = (
+    "cannot reach a majority",
+    "no active Vault instance found",
+    "no node is active",
+    "cannot confirm its state",
+)
 SNAPSHOT_PATHS = ("/sys/storage/raft/snapshot", "/sys/drill/recovery", "/sys/undo/snapshot")
 SELF_EXPLANATORY_DENIALS = ("request was denied by", "this path requires MFA", "permission denied: MFA method")
 PASSKEY_REMEDY = "\nA passkey is confirmed in the browser. Omit -non-interactive, and pass other factors with -mfa."
@@ -244,9 +249,8 @@ def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Com
         return f'\nTo unseal it: "{program} operator unseal". To see why auto-unseal failed: "{program} status"'
     if any(fragment in reason for fragment in NO_ACTIVE_NODE_ERRORS):
         return (
-            "\nA quorum of voters must be running, unsealed and able to reach each other. Check each node:"
+            f'\nTo see why: "{program} operator health". To check each node:'
             f'\n"{program} status -address=https://NODE:8200"'
-            '\nWith PostgreSQL or MySQL storage, search the node\'s log for "database unavailable".'
         )
     if "path disabled in replication DR secondary mode" in reason:
         return (

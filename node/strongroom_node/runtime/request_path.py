@@ -64,6 +64,7 @@ def build_request_dispatcher(
         is_replayable=inline.is_replayable,
         cluster_id=namespaces.node.settings.cluster_id,
         wait_for_other_cluster_index=site_gate.wait_for_other_cluster_index,
+        uses_database=namespaces.root.components.config.storage_type in {"mysql", "postgresql"},
     )
     return RequestDispatcher(
         namespaces.root.components,

@@ -309,6 +309,7 @@ def test_unsupported_path_with_a_non_ascii_name_gets_a_hint(strongroom, vault: F
     [
         ("Vault is sealed", '"vault operator unseal"'),
         ("this node cannot reach a majority of the cluster and cannot serve requests", '"vault status -address='),
+        ("this node cannot confirm its state with its database and cannot serve requests", '"vault operator health"'),
         ("no active Vault instance found", '"vault status -address='),
         ("no node is active to restore the snapshot; nothing was changed", '"vault status -address='),
         ("no space left on the cluster's disks for writes; nothing was written", ""),
