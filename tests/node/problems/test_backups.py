@@ -6,6 +6,7 @@ import pytest
 from support.harness.clusters.backups import DAY, running_backed_up_node
 from support.harness.clusters.cluster import PATIENT, running_cluster
 from support.harness.clusters.log_archive import AUTO, SCHEDULE
+from support.harness.hold import start_hold
 from support.harness.polling import wait_until
 from support.harness.raft_node import running_raft_node
 
@@ -62,6 +63,22 @@ async def test_restart_rotation_and_restore_leave_no_problem(node):
     assert list_problems(node) == {}
     await node.settle()
     assert list_problems(node) == {}
+
+
+async def test_missing_backup_of_a_schedule_is_not_listed_on_hold_and_never_advises_another_schedule(node):
+    await start_hold(node)
+    node.clock.advance(2 * DAY)
+    assert "backup_missing" not in list_problems(node)
+    await node.request("update", "sys/takeover/activate")
+    assert "backup_missing" in list_problems(node)
+    (remedy,) = (each.remedy for each in node.core.cluster_problems.problems if each.code == "backup_missing")
+    assert remedy.startswith('"strongroom operator backup status')
+
+
+async def test_cluster_on_hold_without_a_schedule_lacks_a_backup(unscheduled_node):
+    await start_hold(unscheduled_node)
+    unscheduled_node.clock.advance(2 * DAY)
+    assert "backup_missing" in list_problems(unscheduled_node)
 
 
 async def test_failing_snapshots_are_listed_and_later_the_missing_backup(node):

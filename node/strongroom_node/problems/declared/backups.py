@@ -12,8 +12,7 @@ BACKUP_FAILING: Final = ProblemType(
     "backup_failing",
     "warning",
     'The schedule "{subject}" cannot save its snapshots',
-    "Restore the bucket's credentials, network path or space. Until then, save a snapshot elsewhere with"
-    f" {commands.SAVE_SNAPSHOT}.",
+    f"Correct the cause of this error. Until then, save a snapshot elsewhere with {commands.SAVE_SNAPSHOT}.",
     Alert(
         "StrongroomBackupFailing",
         "the schedule {{ $labels.snapshot_config_name }} cannot save or upload its snapshots",
@@ -27,8 +26,7 @@ ARCHIVE_BEHIND: Final = ProblemType(
     "archive_behind",
     "warning",
     'The log archive of the schedule "{subject}" is {period} behind',
-    "Losing all nodes would lose these writes. Restore access to the bucket or directory."
-    f" {commands.READ_SCHEDULE_STATUS} shows the error.",
+    f"{commands.READ_SCHEDULE_STATUS} shows any error of its uploads. Losing all nodes would lose these writes.",
     Alert(
         "StrongroomArchiveBehind",
         "the log archive of the schedule {{ $labels.snapshot_config_name }} is {{ $value | humanizeDuration }} behind",
@@ -44,7 +42,7 @@ BACKUP_CHECK_FAILING: Final = ProblemType(
     "backup_check_failing",
     "warning",
     'The backups of the schedule "{subject}" cannot be listed or repaired',
-    f"Save a snapshot elsewhere with {commands.SAVE_SNAPSHOT}, and restore access to the bucket or directory.",
+    f"Save a snapshot elsewhere with {commands.SAVE_SNAPSHOT}, and correct the cause of this error.",
     Alert(
         "StrongroomBackupCheckFailing",
         "the backups of the schedule {{ $labels.snapshot_config_name }} cannot be listed or repaired",
@@ -58,8 +56,8 @@ BACKUP_DEFECT: Final = ProblemType(
     "backup_defect",
     "warning",
     'The backups of the schedule "{subject}" have or recently had a defect',
-    f"Find what changed them, such as a lifecycle rule. {commands.READ_SCHEDULE_STATUS} shows which times are still"
-    " recoverable.",
+    f"{commands.READ_SCHEDULE_STATUS} shows which times are still recoverable. If files were changed or deleted, find"
+    " out by what.",
     Alert(
         "StrongroomBackupDefect",
         "the backups of the schedule {{ $labels.snapshot_config_name }} have or recently had a defect",
@@ -136,6 +134,12 @@ BACKUP_MISSING: Final = ProblemType(
     threshold=36 * HOUR_SECONDS,
     causes=("backup_failing",),
 )
+
+SCHEDULED_BACKUP_REMEDY: Final = (
+    f"{commands.READ_SCHEDULE_STATUS} shows when a schedule runs next, and any error. Save a snapshot now with"
+    f" {commands.SAVE_SNAPSHOT}."
+)
+"""Replaces the remedy of `backup_missing` if a schedule exists."""
 
 RECOVERY_DRILL_OVERDUE: Final = ProblemType(
     "recovery_drill_overdue",

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import Final
 
+from msgspec.structs import replace
+
 from strongroom_node.backup.health.monitor import CHECK_INTERVAL_SECONDS
 from strongroom_node.backup.log_archive.drill import RecoveryDrillStore
 from strongroom_node.backup.services import SnapshotServices
@@ -42,12 +44,21 @@ def check_backups(core: Core, services: SnapshotServices) -> Iterator[Problem]:
                 archive.error, subject=name, since=archive.unarchived_since, period=format_period(lag_seconds)
             )
     saved_at = max([services.downloads.get_latest_time(), *(status.finished_at for status in statuses.values())])
-    if not saved_at:
-        detail = "none has been saved yet" if schedules else "no snapshots are scheduled, and none was downloaded"
-        yield backups.BACKUP_MISSING.report(detail)
-    elif now > (due_at := saved_at + backups.BACKUP_MISSING.threshold):
-        yield backups.BACKUP_MISSING.report(f"the last one is {format_period(now - saved_at)} old", since=due_at)
+    is_paused = schedules and all(map(services.auto_snapshots.destinations.is_paused, schedules.values()))
+    if not is_paused:  # otherwise `on_hold` has the cause and the remedy
+        yield from _check_latest_backup(saved_at, now, has_schedule=bool(schedules))
     yield from _check_recovery_drills(RecoveryDrillStore(core.store.barrier), services, now)
+
+
+def _check_latest_backup(saved_at: float, now: float, *, has_schedule: bool) -> Iterator[Problem]:
+    if not saved_at:
+        detail = "none has been saved yet" if has_schedule else "no snapshots are scheduled, and none was downloaded"
+        problem = backups.BACKUP_MISSING.report(detail)
+    elif now > (due_at := saved_at + backups.BACKUP_MISSING.threshold):
+        problem = backups.BACKUP_MISSING.report(f"the last one is {format_period(now - saved_at)} old", since=due_at)
+    else:
+        return
+    yield replace(problem, remedy=backups.SCHEDULED_BACKUP_REMEDY) if has_schedule else problem
 
 
 def _check_verification(name: str, status: ScheduleStatus, now: float) -> Iterator[Problem]:
