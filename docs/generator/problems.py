@@ -27,10 +27,10 @@ _API_SECTION = """\
 
 `GET sys/problems` returns `problems` and `notes`, two lists with these fields. A note raises no alert, and is not in \
 the metric. Notes with the code `recurring_error` \
-[quote an error](../operations/health.md#errors-that-keep-recurring). `GET sys/problems/public` needs \
-no token, and lists what `sys/health` and `sys/leader` of that node reveal. A standby adds the \
-conditions that make the active node fail \
-writes, with `(active)` as their `node`.
+[quote an error](../operations/health.md#errors-that-keep-recurring). \
+`GET sys/problems/public` needs no token, and lists \
+what `sys/health`, `sys/leader` and `sys/seal-status` of that node reveal. A standby adds the conditions that make \
+the active node fail writes, with `(active)` as their `node`.
 
 | Field | Meaning |
 |---|---|

@@ -4,12 +4,21 @@ A remedy puts each command in double quotes, with placeholders in upper case. Th
 `(needs CAPABILITIES on PATH; ...)` as `-output-policy` prints it, `(needs no token)`, or `as root` on a host.
 """
 
+import shlex
 from typing import Final
 
 START: Final = '"systemctl start strongroom" as root'
 STOP: Final = '"systemctl stop strongroom" as root'
+RESTART: Final = '"systemctl restart strongroom" as root'
 RELOAD: Final = '"systemctl reload strongroom" as root'
 UNSEAL: Final = '"strongroom operator unseal -address=NODE_ADDRESS" (needs no token)'
+UNSEAL_FOR_MIGRATION: Final = '"strongroom operator unseal -migrate -address=NODE_ADDRESS" (needs no token)'
+
+SHOW_SERVICE: Final = '"systemctl status strongroom" as root'
+"""Prints the uptime, why the latest start failed, and the last lines of the log."""
+READ_LOG: Final = '"journalctl -u strongroom" as root'
+READ_WARNINGS: Final = '"journalctl -u strongroom -p warning" as root'
+TEST_LINK: Final = '"ping -M do -s 1472 HOST"'
 
 SAVE_SNAPSHOT: Final = '"strongroom operator raft snapshot save FILE" (needs read on sys/storage/raft/snapshot)'
 READ_SCHEDULE_STATUS: Final = (
@@ -58,3 +67,8 @@ STOP_RENEWAL: Final = (
     " (needs create and update on MOUNT/role/ROLE/stop-renewal)"
 )
 CHANGE_SEAL: Final = '"strongroom operator change-seal -init" (needs create, update and sudo on sys/seal-change/init)'
+
+
+def format_log_search(text: str) -> str:
+    """Return the command that prints the lines of a node's log that contain `text`."""
+    return f'"journalctl -u strongroom -g {shlex.quote(text)}" as root'

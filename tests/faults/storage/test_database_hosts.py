@@ -107,6 +107,17 @@ def test_empty_node_that_reaches_only_the_former_primary_does_not_serve_and_says
     assert node.request("GET", SECRET, token=cluster.token).status == 503
 
 
+def test_node_that_reaches_only_a_replica_blames_the_database_and_no_other_node(site):
+    node = site.cluster.standbys()[0]
+    site.pair.primary.stop()
+    wait_for_problem(site.cluster, node, "no_active_node", "unreachable or read-only")
+    (entry,) = node.request("GET", "sys/problems/public").data["problems"]
+    assert entry["remedy"].startswith("\"journalctl -u strongroom -g 'database unavailable'")
+    wait_for(lambda: any("database unavailable" in line and "is read-only" in line for line in node.log.splitlines()))
+    errors = node.request("GET", SECRET, token=site.cluster.token).errors
+    assert errors == "this node cannot confirm its state with its database and cannot serve requests"
+
+
 def test_both_active_nodes_report_a_split_until_the_former_primary_stops(site):
     cluster = site.cluster
     node = fail_over_and_start_former_primary(site)

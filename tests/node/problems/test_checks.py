@@ -545,6 +545,16 @@ async def test_lost_quorum_has_the_remedy_for_voters_of_an_older_release(tmp_pat
     assert ("a release before" in entry["summary"], "stop all nodes" in entry["remedy"]) == (is_cause, is_cause)
 
 
+async def test_public_list_quotes_why_auto_unseal_fails(tmp_path):
+    kms = FakeKMS()
+    async with running_raft_node(tmp_path, seal=kms.seal()) as node:
+        kms.failure = SealUnavailable("the request to AWS timed out")
+        await node.core.seal_manager.seal_after_key_change()
+        (entry,) = describe_public_problems(node.core)["problems"]
+    assert entry["summary"] == "The node is sealed: auto-unseal fails: the request to AWS timed out"
+    assert "operator unseal" not in entry["remedy"]
+
+
 async def test_public_list_has_only_the_conditions_that_make_the_leader_fail_writes(tmp_path, monkeypatch):
     async with running_raft_node(tmp_path) as node:
         reported = {

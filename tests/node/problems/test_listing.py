@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_cluster.health.conditions import Condition
+from strongroom_node.problems import commands
 from strongroom_node.problems.declared import TYPES_BY_CODE, nodes, security
 from strongroom_node.problems.listing import PROBLEMS_PER_CODE_MAX, decode_problems, encode_problems, order_problems
 from strongroom_node.problems.problem import SEVERITIES
@@ -92,8 +93,11 @@ def test_failing_seal_is_the_first_warning_and_load_the_last():
 
 
 @pytest.mark.parametrize("code", ["reads_failing", "node_lagging"])
-def test_remedy_for_a_node_that_is_behind_starts_with_its_link(code):
-    assert "ping -M do" in report(code).remedy.partition(".")[0]
+def test_remedy_for_a_node_that_is_behind_starts_with_its_status_and_then_tests_its_link(code):
+    remedy = report(code).remedy
+    assert remedy.startswith(commands.SHOW_SERVICE)
+    assert commands.TEST_LINK in remedy
+    assert "MTU" not in remedy
 
 
 def test_no_remedy_names_the_mtu_without_evidence():

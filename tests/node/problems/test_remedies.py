@@ -14,22 +14,29 @@ from strongroom_node.cli.lookup import find_command, load_command
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.problems import commands
-from strongroom_node.problems.declared import TYPES_BY_CODE
+from strongroom_node.problems.declared import TYPES_BY_CODE, backups, database
 from strongroom_node.problems.recurring import RECURRING_ERROR
+from strongroom_node.runtime.problems.seal_status import explain_seal
 
 pytestmark = pytest.mark.pinned_table
 
 UI_SOURCE = (PROJECT / "node/strongroom_node/ui/pages/problems/monitor.js").read_text()
 REMEDIES = {code: each.remedy for code, each in TYPES_BY_CODE.items()}
-REMEDIES[RECURRING_ERROR.code] = RECURRING_ERROR.remedy
+REMEDIES |= {
+    RECURRING_ERROR.code: RECURRING_ERROR.remedy,
+    "database outage": database.OUTAGE_REMEDY,
+    "scheduled backup": backups.SCHEDULED_BACKUP_REMEDY,
+    "seal migration": explain_seal({"migration": True}).remedy,
+    "failing seal": explain_seal({"seal_unavailable": {"reason": ""}}).remedy,
+}
 REMEDIES["web UI"] = re.search(r"(?s)\bremedy: (.*?)\brunbook:", UI_SOURCE)[1]
 
 WITHOUT_COMMAND = {
     # The repair is to a disk, a machine or the network.
-    *("disk_hung", "disk_full", "disk_low", "disk_filling", "node_slow", "node_lagging", "reads_failing"),
-    *("nodes_disconnected", "store_repaired", "connections_rejected"),
+    *("disk_hung", "disk_full", "disk_low", "disk_filling", "node_slow"),
+    *("store_repaired",),
     # The repair is to another program, or to its files.
-    *("log_blocked", "audit_device_failing", "audit_rotation_failing", "audit_undelivered"),
+    *("log_blocked", "audit_device_failing", "audit_undelivered"),
     *("database_full", "database_split", "database_log_repaired", "database_entries_restored"),
     "database_former_primary",
     # It ends by itself.
@@ -70,6 +77,14 @@ def test_remedy_quotes_a_command_instead_of_referring_to_an_administrator(code):
     assert "administrator" not in remedy
     assert code in WITHOUT_COMMAND or re.search(rf'"(strongroom|{HOST_PROGRAMS}) ', remedy)
     assert not re.findall(rf'"(?:{HOST_PROGRAMS}) [^"]+"(?! as root)', remedy)
+
+
+def test_each_text_that_a_remedy_searches_the_log_for_is_logged():
+    searches = {text.strip("'") for remedy in REMEDIES.values() for text in re.findall(r' -g ([^"]+)"', remedy)}
+    files = (*PROJECT.glob("node/**/*.py"), *PROJECT.glob("cluster/**/*.py"))
+    source = "".join(file.read_text() for file in files if "problems" not in file.parts)
+    assert searches
+    assert [text for text in searches if f'"{text}' not in source] == []
 
 
 @pytest.mark.parametrize(("command", "permissions"), list_cli_commands())

@@ -7,11 +7,13 @@ from strongroom_node.ha.peers.last_words import (
     QUOTE_CHARACTERS_MAX,
     QUOTE_SECONDS_MAX,
     RESTART_WINDOW_SECONDS,
+    RecentRestarts,
     RestartHistory,
     build_quote,
     select_cause,
 )
 from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
+from strongroom_node.problems import commands
 from strongroom_node.problems.declared import nodes
 from strongroom_node.runtime.problems.silence import explain_silence
 
@@ -34,7 +36,8 @@ def test_entry_quotes_the_last_problem_the_last_error_and_the_failed_dial():
         ' error, 12 s before it fell silent: "storage failed". The active node\'s last attempt to connect: Connection'
         " refused"
     )
-    assert problem.remedy.startswith("Correct what the node last reported")
+    assert problem.remedy.startswith(commands.SHOW_SERVICE)
+    assert commands.READ_WARNINGS in problem.remedy
 
 
 @pytest.mark.parametrize("last_problem", [None, Quote("The certificate expires", 0)])
@@ -57,13 +60,28 @@ def test_stalling_handshakes_replace_the_advice_to_start_the_service():
     problem = explain_silence(UNREACHABLE, None, "timeout", is_stalling=True)
     assert "their TLS handshakes time out" in problem.summary
     assert problem.remedy.startswith("Check the MTU")
-    assert "start the service" not in problem.remedy
+    assert commands.START not in problem.remedy
 
 
 def test_orderly_shutdown_is_named_with_the_way_to_find_a_failing_start():
     problem = explain_silence(UNREACHABLE, build_report(is_stopping=True), "", is_stalling=False)
     assert problem.summary.endswith("It shut down, and has not joined again")
-    assert "strongroom-diagnose" in problem.remedy
+    assert problem.remedy.startswith(commands.SHOW_SERVICE)
+
+
+@pytest.mark.parametrize(("is_unclean", "command"), [(True, commands.READ_LOG), (False, commands.SHOW_SERVICE)])
+def test_entry_has_the_recent_restarts_and_after_a_crash_starts_with_the_log(is_unclean, command):
+    restarts = RecentRestarts(4, had_unclean_exit=is_unclean)
+    problem = explain_silence(UNREACHABLE, build_report(), "", is_stalling=False, restarts=restarts)
+    assert "It has restarted 4 times within ten minutes" in problem.summary
+    assert ("unclean end" in problem.summary) == is_unclean
+    assert problem.remedy.startswith(command)
+
+
+def test_sealed_node_keeps_its_remedy_after_a_crash():
+    sealed = nodes.NODE_SEALED.report(node="two")
+    problem = explain_silence(sealed, None, "", is_stalling=True, restarts=RecentRestarts(2, had_unclean_exit=True))
+    assert (problem.remedy, "restarted 2 times" in problem.summary) == (sealed.remedy, True)
 
 
 def test_only_a_problem_that_can_stop_the_node_or_its_start_is_quoted():
@@ -107,7 +125,7 @@ def test_run_that_crashes_without_a_report_leaves_the_error_of_an_earlier_one(is
     history = RestartHistory()
     history.record(build_report(run_id="b"), build_report(last_error=Quote("MemoryError", 0)), 0)
     last_report = build_report(is_stopping=is_stopping)
-    problem = explain_silence(UNREACHABLE, last_report, "", is_stalling=False, earlier_error=history.find_last_error(1))
+    problem = explain_silence(UNREACHABLE, last_report, "", is_stalling=False, restarts=history.summarize(1))
     assert ("MemoryError" in problem.summary) == bool(error)
     history.record(build_report(run_id="c"), last_report, 1)
     assert history.find_last_error(RESTART_WINDOW_SECONDS) == error

@@ -152,9 +152,13 @@ async def _require_supported_release(target: JoinTarget, address: str) -> None:
         raise JoinUnavailable(f"the member runs {match[1].decode()}. {OLDER_CLUSTER_REMEDY}")
 
 
-async def request_seal_status(target: JoinTarget) -> dict[str, Any]:
+async def request_seal_status(
+    target: JoinTarget, *, tls_context: ssl.SSLContext | None = None, allow_redirects: bool = True
+) -> dict[str, Any]:
     """Return the body of a node's `sys/seal-status`. Raises JoinUnavailable."""
-    status, content = await _send_request(target, target.api_address, "sys/seal-status", None)
+    status, content = await _send_request(
+        target, target.api_address, "sys/seal-status", None, tls_context=tls_context, allow_redirects=allow_redirects
+    )
     if status == 200:
         with suppress(*JSON_ERRORS):
             return msgspec.json.decode(content, type=dict[str, Any])

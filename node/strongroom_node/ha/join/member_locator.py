@@ -49,14 +49,14 @@ class MemberLocator:
     def __init__(self, store: RaftStore, ca_store: ClusterCAStore, targets: Sequence[JoinTarget]) -> None:
         self._store = store
         self._ca_store = ca_store
-        self._targets = targets
+        self.targets = targets
         self._own_report = AddressReport(store.settings.node_id, store.settings.address)
         self._tls_contexts: dict[int, ssl.SSLContext] = {}  # by target number
         self._log_limiter = LogLimiter(time.monotonic)
 
     def set_targets(self, targets: Sequence[JoinTarget]) -> None:
         """Replace the targets with the same ones, whose certificate files were reread."""
-        self._targets = targets
+        self.targets = targets
         self._tls_contexts = {}  # a query in flight keeps the previous dictionary
 
     def handle_query(self, body: dict[str, Any]) -> dict[str, Any]:
@@ -83,7 +83,7 @@ class MemberLocator:
                 await self._search()
 
     async def _search(self) -> None:
-        reports_by_target = await asyncio.gather(*map(self._query_target, range(len(self._targets))))
+        reports_by_target = await asyncio.gather(*map(self._query_target, range(len(self.targets))))
         reports = [report for target_reports in reports_by_target for report in target_reports]
         for node_id, addresses in find_duplicates([self._own_report, *reports]).items():
             self._log_limiter.log(_log.error, DUPLICATE_EVENT, node_id=node_id, addresses=",".join(addresses))
@@ -98,7 +98,7 @@ class MemberLocator:
         self._store.set_address_hints(hints)
 
     async def _query_target(self, number: int) -> list[AddressReport]:
-        target = self._targets[number]
+        target = self.targets[number]
         tls_contexts = self._tls_contexts
         if number not in tls_contexts:  # loading the system's CAs would delay heartbeats
             tls_contexts[number] = await asyncio.to_thread(target.create_tls_context)

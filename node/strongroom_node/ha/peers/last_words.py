@@ -5,6 +5,7 @@ Times are in monotonic seconds.
 
 from collections import deque
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
@@ -39,6 +40,19 @@ def clean_quote(text: str) -> str:
     return make_printable(text[:QUOTE_CHARACTERS_MAX])
 
 
+@dataclass(frozen=True, slots=True)
+class RecentRestarts:
+    """What this node has seen of a peer's restarts within `RESTART_WINDOW_SECONDS`."""
+
+    count: int = 0
+    last_error: str = ""
+    had_unclean_exit: bool = False
+    """Whether the run before the latest restart ended without announcing its shutdown."""
+
+
+NO_RESTARTS: Final = RecentRestarts()
+
+
 class RestartHistory:
     """The restarts of one peer. The peer itself forgets them."""
 
@@ -47,6 +61,7 @@ class RestartHistory:
         self._times: deque[float] = deque(maxlen=_RESTARTS_MAX)
         self._last_error = ""
         self._last_error_at = 0.0
+        self._had_unclean_exit = False
 
     def record(self, report: PeerReport, previous: PeerReport | None, now: float) -> None:
         """Count a restart if the report is the first of a run, and the `previous` one came from another."""
@@ -58,15 +73,23 @@ class RestartHistory:
         if previous.last_error or previous.is_stopping or not self.find_last_error(now):
             self._last_error = clean_quote(previous.last_error.text) if previous.last_error else ""
             self._last_error_at = now
+        self._had_unclean_exit = not previous.is_stopping
         self._times.append(now)
 
     def find_last_error(self, now: float) -> str:
         """Return the last error of a recent run. A run that crashes without a report leaves that of an earlier one."""
         return self._last_error if now <= self._last_error_at + RESTART_WINDOW_SECONDS else ""
 
-    def describe(self, now: float) -> Restarts | None:
-        """Return the recent restarts, if they are enough for a problem."""
+    def summarize(self, now: float) -> RecentRestarts:
+        """Return the recent restarts, however few."""
         while self._times and self._times[0] < now - RESTART_WINDOW_SECONDS:
             self._times.popleft()
-        is_frequent = len(self._times) >= nodes.NODE_RESTARTING.threshold
-        return Restarts(len(self._times), self.find_last_error(now)) if is_frequent else None
+        if not self._times:
+            return NO_RESTARTS
+        return RecentRestarts(len(self._times), self.find_last_error(now), self._had_unclean_exit)
+
+    def describe(self, now: float) -> Restarts | None:
+        """Return the recent restarts for the peer itself, if they are enough for a problem."""
+        restarts = self.summarize(now)
+        is_frequent = restarts.count >= nodes.NODE_RESTARTING.threshold
+        return Restarts(restarts.count, restarts.last_error) if is_frequent else None

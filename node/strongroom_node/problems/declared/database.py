@@ -5,6 +5,12 @@ from typing import Final
 from strongroom_node.problems import commands
 from strongroom_node.problems.problem import Alert, ProblemType
 
+OUTAGE_REMEDY: Final = (
+    f"{commands.format_log_search('database unavailable')} on this node's host shows the server and its error. The"
+    " nodes resume by themselves once they reach a primary that accepts their writes."
+)
+"""Replaces the remedy of `no_active_node` while the node's statements fail."""
+
 DATABASE_DIVERGED: Final = ProblemType(
     "database_diverged",
     "critical",
@@ -67,8 +73,8 @@ DATABASE_LOGIN_REJECTED: Final = ProblemType(
     "database_login_rejected",
     "warning",
     "The database rejects this node's login, so the node works only until its connection closes",
-    "Correct the credentials in the storage stanza of each node, and restart the nodes one at a time with"
-    ' "systemctl restart strongroom" as root.',
+    "Correct the cause of this error. If the credentials have changed, update the storage stanza of each node, and"
+    f" restart the nodes one at a time with {commands.RESTART}.",
     DATABASE_FULL.alert,
     blocks_restart=True,
 )

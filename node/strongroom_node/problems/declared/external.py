@@ -54,7 +54,8 @@ NAMESPACE_TAINTED: Final = ProblemType(
     "namespace_tainted",
     "warning",
     "The deletion of the namespace has not finished, so the credentials of its leases may still work",
-    "Restore the external system that rejects the revocations; the deletion then continues. To abandon the leases"
+    f"{commands.READ_WARNINGS} on the active node's host shows whether revocations fail, and why. The deletion"
+    " continues by itself once they succeed. To abandon the leases"
     ' instead, run "strongroom namespace delete -force NAME" (needs delete and sudo on sys/namespaces/NAME).',
     Alert("StrongroomNamespaceTainted", "the deletion of the namespace {{ $labels.mount }} is stuck", duration="10m"),
     delay_seconds=_UNFINISHED_REMOVAL_SECONDS,
@@ -65,7 +66,7 @@ WEBHOOK_FAILING: Final = ProblemType(
     "webhook_failing",
     "warning",
     'The receiver of the webhook "{subject}" accepts no events',
-    f"Restore the receiver, or the route to it from the active node. {commands.READ_WEBHOOK_STATUS} shows the error.",
+    f"{commands.READ_WEBHOOK_STATUS} shows the error of the active node's latest delivery. Correct its cause.",
     Alert(
         "StrongroomWebhookFailing",
         "the receiver of the webhook {{ $labels.webhook }} accepts no events",
@@ -99,7 +100,7 @@ SYNC_FAILING: Final = ProblemType(
     "sync_failing",
     "warning",
     "Secrets fail to sync to {subject}",
-    'Restore access to the destination, or correct its credentials with "strongroom patch'
+    "Correct the cause of this error. Change the destination's settings or credentials with \"strongroom patch"
     ' sys/sync/destinations/TYPE/NAME FIELD=VALUE" (needs patch on sys/sync/destinations/TYPE/NAME).',
     Alert(
         "StrongroomSyncFailing",

@@ -5,12 +5,17 @@ from typing import Final
 from strongroom_node.problems import commands
 from strongroom_node.problems.problem import Alert, ProblemType
 
+_MISSING_NODES_REMEDY: Final = (
+    f"{commands.SHOW_SERVICE} on the host of each missing node shows whether it runs, and why it does not start or"
+    f" unseal. Start and unseal those that are stopped: {commands.START}, and with a Shamir seal {commands.UNSEAL}."
+)
+_FIND_UNREACHABLE_PEERS: Final = commands.format_log_search("peer unreachable")
+
 NO_ACTIVE_NODE: Final = ProblemType(
     "no_active_node",
     "critical",
     "This node has no contact with an active node, so requests fail",
-    f"Start and unseal the missing nodes: {commands.START}, and with a Shamir seal {commands.UNSEAL}. Check the"
-    " connections between them, and to their database if they use one.",
+    f"{commands.READ_WARNINGS} on this node's host shows what it cannot reach. {_MISSING_NODES_REMEDY}",
     Alert(
         "StrongroomNoActiveNode",
         "no node is active: all writes and most reads fail",
@@ -24,8 +29,8 @@ QUORUM_LOST: Final = ProblemType(
     "quorum_lost",
     "critical",
     "The quorum is lost: {reachable} of {voters} voters reachable, and {quorum} are needed",
-    f"Start and unseal the missing nodes: {commands.START}, and with a Shamir seal {commands.UNSEAL}. If they run,"
-    ' restore the connections to their cluster ports. "peer unreachable" in the log of a running node names them.',
+    f"{_MISSING_NODES_REMEDY} {_FIND_UNREACHABLE_PEERS} on this node's host names them, with the error of each"
+    " connection.",
     NO_ACTIVE_NODE.alert,
 )
 
@@ -102,8 +107,8 @@ CLUSTER_CONFLICT: Final = ProblemType(
     "cluster_conflict",
     "critical",
     "This node stays out of its cluster, because it is a copy or has a mistaken peers.json",
-    f'Read the reason in its log. Stop a copy with {commands.STOP}, or delete peers.json and run "systemctl restart'
-    ' strongroom" as root.',
+    f"{commands.READ_WARNINGS} on its host shows the reason. Stop a copy with {commands.STOP}, or delete peers.json"
+    f" and run {commands.RESTART}.",
     DUPLICATE_NODE.alert,
 )
 
@@ -111,8 +116,8 @@ NODE_RESTARTING: Final = ProblemType(
     "node_restarting",
     "warning",
     "The node has restarted {count} times within ten minutes, and its previous run {ending}",
-    'On its host, "journalctl -u strongroom" as root shows why each run ended. After an unclean end without an error,'
-    " check its memory limit and its liveness probe.",
+    f"{commands.READ_LOG} on its host shows why each run ended. After an unclean end without an error, check its"
+    " memory limit and its liveness probe.",
     Alert("StrongroomNodeRestarting", "{{ $labels.instance }} keeps restarting"),
     threshold=3,
 )
@@ -121,7 +126,8 @@ NODE_UNREACHABLE: Final = ProblemType(
     "node_unreachable",
     "warning",
     "The node is down or unreachable",
-    f"Check its machine and the network, and start the service with {commands.START}. If it is permanently lost, run"
+    f"{commands.SHOW_SERVICE} on its host shows whether it runs, and why it has stopped or does not start. If it was"
+    f" only stopped, run {commands.START}. If it runs, check the network. If it is permanently lost, run"
     ' "strongroom operator raft remove-peer NODE" (needs create and update on sys/storage/raft/remove-peer).',
     Alert(
         "StrongroomNodeDown",
@@ -145,8 +151,7 @@ NODE_SEALED: Final = ProblemType(
     "node_sealed",
     "warning",
     "The node is sealed",
-    f'Unseal it with {commands.UNSEAL}. With auto-unseal, "strongroom status -address=NODE_ADDRESS" (needs no token)'
-    " shows the cause.",
+    f"{commands.SHOW_SERVICE} on its host shows why. With a Shamir seal, unseal it with {commands.UNSEAL}.",
     Alert(
         "StrongroomNodeSealed",
         "{{ $labels.instance }} is sealed",
@@ -160,8 +165,8 @@ NODE_NOT_INITIALIZED: Final = ProblemType(
     "node_not_initialized",
     "critical",
     "The node is not initialized, and has joined no cluster",
-    'For a new cluster, run "strongroom operator init" (needs no token). Otherwise, the node\'s log says why it'
-    " cannot join.",
+    f'{commands.SHOW_SERVICE} on its host shows why it cannot join. Only for a new cluster, run "strongroom operator'
+    ' init" (needs no token).',
     NODE_SEALED.alert,
 )
 
@@ -200,7 +205,7 @@ DESCRIPTORS_EXHAUSTED: Final = ProblemType(
     "descriptors_exhausted",
     "warning",
     "The node has run out of file descriptors",
-    'Find the client that holds too many connections with "ss -tnp" as root. Otherwise raise LimitNOFILE with'
+    '"ss -tnp" as root shows whether a client holds too many connections. Otherwise raise LimitNOFILE with'
     ' "systemctl edit strongroom" as root, and restart the node.',
     Alert(
         "StrongroomNodeUnhealthy",
@@ -221,8 +226,9 @@ READS_FAILING: Final = ProblemType(
     "reads_failing",
     "warning",
     "The node cannot confirm that its data is current, so it serves no reads",
-    'Check its connection to the active node, or to the database: "ping -M do -s 1472 HOST" shows whether large packets'
-    " are lost. After a start, it may only be catching up.",
+    f"{commands.SHOW_SERVICE} on its host shows its latest errors, and whether it has just started and is catching up."
+    f" If neither explains it, test its link to the active node or the database with {commands.TEST_LINK}, which"
+    " shows whether large packets are lost.",
     DESCRIPTORS_EXHAUSTED.alert,
     delay_seconds=5,
     causes=("database_diverged", "disk_hung", "disk_full", "disk_low", "store_corrupt"),
@@ -260,8 +266,7 @@ NODE_LAGGING: Final = ProblemType(
     "node_lagging",
     "warning",
     "The node does not keep up with the active node",
-    'Check its disk, CPU and network: "ping -M do -s 1472 HOST" shows whether large packets are lost. After a start, it'
-    " may only be catching up.",
+    f"{READS_FAILING.remedy} Then check its disk and CPU.",
     DESCRIPTORS_EXHAUSTED.alert,
     delay_seconds=10,
 )
@@ -302,7 +307,7 @@ NODES_DISCONNECTED: Final = ProblemType(
     "nodes_disconnected",
     "warning",
     "The node has no connection to {subject}",
-    "Open the cluster port between the two nodes, in both directions.",
+    f"{_FIND_UNREACHABLE_PEERS} on both hosts shows the error. Each node must reach the other's cluster port.",
     NO_FAILURE_TOLERANCE.alert,
     delay_seconds=5,
 )
@@ -324,8 +329,7 @@ FREQUENT_ELECTIONS: Final = ProblemType(
     "frequent_elections",
     "warning",
     "{count} unplanned elections were held within an hour",
-    'Find what precedes them with "journalctl -u strongroom" as root on each node: a slow disk, lost packets or too'
-    " little CPU time.",
+    f"{commands.READ_LOG} on each node's host shows what precedes them.",
     Alert(
         "StrongroomElections",
         "{{ $value | humanize }} elections within an hour",
@@ -350,8 +354,8 @@ CONNECTIONS_REJECTED: Final = ProblemType(
     "connections_rejected",
     "warning",
     "The cluster port keeps rejecting connections from non-members",
-    'Stop the removed node, scanner or health check that the log names under "cluster connection rejected".'
-    " If it names a member, check the network between the nodes.",
+    f"{commands.format_log_search('cluster connection rejected')} on its host shows their sources and errors. Stop a"
+    " source that is no member.",
     Alert(
         "StrongroomStrangers",
         "the cluster port of {{ $labels.instance }} is rejecting connections from non-members",

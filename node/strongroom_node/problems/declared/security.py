@@ -7,12 +7,14 @@ from strongroom_node.problems.declared.nodes import RELOAD_FAILED
 from strongroom_node.problems.problem import Alert, ProblemType
 from strongroom_node.problems.trends import DAY_SECONDS
 
+_FIND_AUDIT_ERRORS: Final = commands.format_log_search("audit")
+_FIND_SEAL_ERRORS: Final = commands.format_log_search("seal is not healthy")
+
 AUDIT_FAILING: Final = ProblemType(
     "audit_failing",
     "critical",
     "Audit records cannot be stored",
-    'This node serves no requests. Repair its audit devices, and free space in its storage directory. "journalctl'
-    ' -u strongroom -g audit" as root shows the error.',
+    f"{_FIND_AUDIT_ERRORS} on its host shows the error. This node serves no requests until that is corrected.",
     Alert(
         "StrongroomAuditRefuses",
         "{{ $labels.instance }} rejects requests because it cannot write audit records",
@@ -47,7 +49,7 @@ AUDIT_ROTATION_FAILING: Final = ProblemType(
     "audit_rotation_failing",
     "warning",
     'The audit device "{subject}" cannot rotate or delete its files',
-    "Make their directory writable by the server's user, and free space in it.",
+    f"{_FIND_AUDIT_ERRORS} on its host shows the step that fails, and its error.",
     Alert(
         "StrongroomAuditRotationFailing",
         "{{ $labels.instance }} cannot rotate or delete the files of the audit device {{ $labels.device }}",
@@ -159,8 +161,8 @@ SEAL_UNREACHABLE: Final = ProblemType(
     "seal_unreachable",
     "warning",
     "No auto-unseal seal works",
-    "Do not restart or seal any node: it would stay sealed. Restore access to the KMS. After a change of its"
-    f" credentials in the seal stanza, run {commands.RELOAD}.",
+    f"Do not restart or seal any node: it would stay sealed. {_FIND_SEAL_ERRORS} on its host shows the error. After a"
+    f" change of the credentials in the seal stanza, run {commands.RELOAD}.",
     Alert(
         "StrongroomSealAway",
         "{{ $labels.instance }} would stay sealed after a restart: its KMS has been unavailable for an hour",
@@ -174,8 +176,8 @@ SEAL_DEGRADED: Final = ProblemType(
     "seal_degraded",
     "warning",
     'The seal "{subject}" could not unseal this node',
-    f"Another seal works. Restore access to this one. If it is new or has a new key, run {commands.CHANGE_SEAL}, and"
-    " let the key holders submit their keys.",
+    f"Another seal works. {_FIND_SEAL_ERRORS} on its host shows any error of this one. If it is new or has a new key,"
+    f" run {commands.CHANGE_SEAL}, and let the key holders submit their keys.",
     Alert(
         "StrongroomSealDegraded",
         "the seal {{ $labels.seal_wrapper_name }} could not unseal {{ $labels.instance }}",

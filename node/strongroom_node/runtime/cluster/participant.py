@@ -13,7 +13,14 @@ from strongroom_cluster.health.conditions import Condition, NodeConditions
 from strongroom_cluster.health.slowness import Pace, SlowCondition, SlownessJudge, count_votes
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, StatusTracker
 from strongroom_node.ha.peers.exchange import INTERVAL_SECONDS, Participant
-from strongroom_node.ha.peers.last_words import RestartHistory, build_quote, clean_quote, select_cause
+from strongroom_node.ha.peers.last_words import (
+    NO_RESTARTS,
+    RecentRestarts,
+    RestartHistory,
+    build_quote,
+    clean_quote,
+    select_cause,
+)
 from strongroom_node.ha.peers.pace import PaceMeter
 from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
 from strongroom_node.problems.problem import Problem
@@ -185,10 +192,10 @@ class MemberParticipant(Participant):
         """Return a peer's latest report, however old."""
         return self._statuses.list_reports(inf).get(node_id)
 
-    def find_earlier_error(self, node_id: str) -> str:
-        """Return the last error of a peer's earlier run, if that ended recently."""
+    def find_peer_restarts(self, node_id: str) -> RecentRestarts:
+        """Return what this node has seen of a peer's recent restarts."""
         restarts = self._peer_restarts.get(node_id)
-        return "" if restarts is None else restarts.find_last_error(self._monotonic())
+        return NO_RESTARTS if restarts is None else restarts.summarize(self._monotonic())
 
     def find_own_restarts(self) -> Restarts | None:
         """Return this node's recent restarts, according to the peer that has seen the most."""

@@ -5,9 +5,10 @@ import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from dataclasses import dataclass
 from functools import partial
 from itertools import compress
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from msgspec.structs import replace
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.tls.dial import DIAL_TIMEOUT, dial_peer
 from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
+from strongroom_node.ha.join.client import JoinUnavailable
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
 from strongroom_node.problems.declared import database, nodes
 from strongroom_node.problems.declared.security import AUDIT_DEVICE_FAILING
@@ -22,17 +24,29 @@ from strongroom_node.problems.listing import decode_problems
 from strongroom_node.problems.monitor import CHECK_INTERVAL_SECONDS, SAMPLE_TIMEOUT_SECONDS
 from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.cluster.member import ClusterMember
-from strongroom_node.runtime.problems.node import report_conditions
-from strongroom_node.runtime.problems.silence import explain_silence
+from strongroom_node.runtime.problems.node import report_conditions, report_restarts
+from strongroom_node.runtime.problems.seal_status import explain_closed_port, explain_seal, fetch_seal_status
+from strongroom_node.runtime.problems.silence import add_restarts, explain_silence
 from strongroom_storage.errors import StorageError
 
 SILENCE_SECONDS: Final = 3 * ECHO_INTERVAL_SECONDS
 """A member that has sent no echo for this long is unreachable."""
 
 _PROBE_INTERVAL_SECONDS: Final = CHECK_INTERVAL_SECONDS - 1
+_REFUSED_INTERVAL_SECONDS: Final = 1.0
 _OPEN: Final = "accepts connections"
 _CLOSED: Final = "refuses connections"
 _SILENT: Final = "does not respond"
+
+
+@dataclass(frozen=True, slots=True)
+class _ProbeResult:
+    """The states of a silent member's ports, and its seal status or why that is missing. Empty if none is known."""
+
+    api_state: str = ""
+    cluster_state: str = ""
+    seal_status: dict[str, Any] | None = None
+    seal_status_error: str = ""
 
 
 def _find_statuses(member: ClusterMember) -> dict[str, NodeStatus | None]:
@@ -47,7 +61,10 @@ def _find_statuses(member: ClusterMember) -> dict[str, NodeStatus | None]:
 
 
 def list_standby_problems(member: ClusterMember, active_since: float) -> list[Problem]:
-    """Return the problems that the standbys have reported. The conditions stand in for an unreadable list."""
+    """Return the problems that the standbys have reported. The conditions stand in for an unreadable list.
+
+    This node adds a standby's restarts, because a standby that keeps being killed may never live to report them.
+    """
     problems = []
     for node_id, status in _find_statuses(member).items():
         if status is None:
@@ -60,6 +77,9 @@ def list_standby_problems(member: ClusterMember, active_since: float) -> list[Pr
                 for problem in (*report_conditions(status.get_conditions(), {}, node_id), unknown)
             ]
         problems += [problem for problem in reported if problem.code != nodes.NODE_SLOW.code]  # see `MemberChecks`
+        if all(problem.code != nodes.NODE_RESTARTING.code for problem in reported):
+            restarts = member.participant.find_peer_restarts(node_id)
+            problems += [replace(problem, node=node_id) for problem in report_restarts(restarts)]
     return problems
 
 
@@ -80,11 +100,10 @@ class MemberChecks:
         self._member = member
         self._measure_active_seconds = measure_active_seconds
         self._now = now
-        self._port_states: dict[str, tuple[str, str]] = {}
-        """The states of each silent member's API port and cluster port."""
+        self._probes: dict[str, _ProbeResult] = {}
         self._probed_at = -math.inf
-        self._running: set[str] = set()
-        """The silent members whose process still serves its cluster port."""
+        self._stall_times: dict[str, tuple[float, float]] = {}
+        """The first and last of the consecutive probes at which a member's process ran, but completed no handshake."""
         self._on_other_server: set[str] = set()
         """The silent members that use another database server."""
 
@@ -93,22 +112,32 @@ class MemberChecks:
         try:
             silent = [node_id for node_id, status in _find_statuses(self._member).items() if status is None]
             if not silent:
-                self._port_states = {}
+                self._probes = {}
+                self._stall_times = {}
                 self._on_other_server = set()
-            elif (
-                self._port_states.keys() != set(silent) or time.monotonic() > self._probed_at + _PROBE_INTERVAL_SECONDS
-            ):
-                self._probed_at = time.monotonic()
-                port_states, are_running, are_elsewhere = await asyncio.gather(
+            elif self._probes.keys() != set(silent) or self._is_probe_due():
+                probed_at = self._probed_at = time.monotonic()
+                probes, are_running, are_elsewhere = await asyncio.gather(
                     asyncio.gather(*map(self._probe, silent)),
                     asyncio.gather(*map(self._is_running, silent)),
                     asyncio.gather(*map(self._member.coordination.is_on_other_server, silent)),
                 )
-                self._port_states = dict(zip(silent, port_states, strict=True))
-                self._running = set(compress(silent, are_running))
+                self._probes = dict(zip(silent, probes, strict=True))
+                self._stall_times = {
+                    node_id: (self._stall_times.get(node_id, (probed_at,))[0], probed_at)
+                    for node_id in compress(silent, are_running)
+                    if self._member.store.peer_connections.find_dial_error(node_id) == DIAL_TIMEOUT
+                }
                 self._on_other_server = set(compress(silent, are_elsewhere))
         except StorageError:  # the check reports it
             return
+
+    def _is_probe_due(self) -> bool:
+        """Repeat a refused connection sooner: it takes no time, and a restart outdates it within seconds."""
+        is_refused = all(probe.api_state == _CLOSED for probe in self._probes.values())
+        return time.monotonic() > self._probed_at + (
+            _REFUSED_INTERVAL_SECONDS if is_refused else _PROBE_INTERVAL_SECONDS
+        )
 
     async def _is_running(self, node_id: str) -> bool:
         """Half-close a connection. Only a running process then closes its end, and that needs no large packet."""
@@ -123,13 +152,21 @@ class MemberChecks:
             return False
         return True
 
-    async def _probe(self, node_id: str) -> tuple[str, str]:
+    async def _probe(self, node_id: str) -> _ProbeResult:
         records = self._member.node_records.all()
         address = self._member.node_records.find(node_id).api_address
         if sum(record.api_address == address for record in records.values()) != 1:  # that of a load balancer
-            return "", ""
+            return _ProbeResult()
         cluster_address = self._member.coordination.list_addresses().get(node_id, "")
-        return await asyncio.gather(_probe_port(address), _probe_port(f"//{cluster_address}"))
+        api_state, cluster_state = await asyncio.gather(_probe_port(address), _probe_port(f"//{cluster_address}"))
+        if api_state != _OPEN:
+            return _ProbeResult(api_state, cluster_state)
+        locator = self._member.member_locator
+        try:
+            seal_status = await fetch_seal_status(address, () if locator is None else locator.targets)
+        except JoinUnavailable as error:
+            return _ProbeResult(api_state, cluster_state, seal_status_error=str(error))
+        return _ProbeResult(api_state, cluster_state, seal_status)
 
     def check(self) -> Iterator[Problem]:
         """Report the members' problems that only the active node can see."""
@@ -140,7 +177,8 @@ class MemberChecks:
         reporting = {node_id for node_id, status in statuses.items() if status is not None}
         for node_id, status in statuses.items():
             if Condition.SLOW in member.statuses.find_peer_conditions(node_id):  # its echoes may be late
-                yield nodes.NODE_SLOW.report(member.participant.describe_slowness(node_id), node=node_id)
+                slow = nodes.NODE_SLOW.report(member.participant.describe_slowness(node_id), node=node_id)
+                yield slow if status else add_restarts(slow, member.participant.find_peer_restarts(node_id))
                 continue
             if status is None:
                 yield self._explain_silence(node_id)
@@ -164,13 +202,15 @@ class MemberChecks:
         if node_id in self._on_other_server:
             return database.DATABASE_SPLIT.report(node=node_id)
         problem = self._report_silence(node_id)
+        restarts = self._member.participant.find_peer_restarts(node_id)
         if problem.code not in {nodes.NODE_UNREACHABLE.code, nodes.NODE_SEALED.code}:
-            return problem
+            return add_restarts(problem, restarts)
         dial_error = self._member.store.peer_connections.find_dial_error(node_id)
-        is_stalling = node_id in self._running and dial_error == DIAL_TIMEOUT
+        first_at, last_at = self._stall_times.get(node_id, (0.0, 0.0))
+        # A node that is busy with its start also lets a handshake time out, but not at two probes in a row.
+        is_stalling = last_at - first_at >= _PROBE_INTERVAL_SECONDS and dial_error == DIAL_TIMEOUT
         report = self._member.participant.find_last_report(node_id)
-        earlier_error = self._member.participant.find_earlier_error(node_id)
-        return explain_silence(problem, report, dial_error, is_stalling=is_stalling, earlier_error=earlier_error)
+        return explain_silence(problem, report, dial_error, is_stalling=is_stalling, restarts=restarts)
 
     def _report_silence(self, node_id: str) -> Problem:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)
@@ -182,15 +222,22 @@ class MemberChecks:
         if Condition.FORWARDING_FAILING in conditions:
             reason = self._member.participant.describe_forwarding_error(node_id)
             return nodes.FORWARDING_FAILING.report(reason, node=node_id, since=since)
-        api_state, cluster_state = self._port_states.get(node_id, ("", ""))
-        if (api_state, cluster_state) == (_OPEN, _CLOSED):
-            return nodes.NODE_SEALED.report("it runs, but its cluster port is closed", node=node_id, since=since)
-        if echo_age_seconds is None and silent_seconds < SILENCE_SECONDS and api_state != _CLOSED:
+        probe = self._probes.get(node_id, _ProbeResult())
+        if probe.seal_status is not None and probe.seal_status["sealed"]:
+            return explain_seal(probe.seal_status, node=node_id, since=since)
+        if probe.seal_status_error and probe.cluster_state == _CLOSED:
+            return explain_closed_port(probe.seal_status_error, node=node_id, since=since)
+        if echo_age_seconds is None and silent_seconds < SILENCE_SECONDS and probe.api_state != _CLOSED:
             return nodes.NOT_CHECKED.report("it has not reported since the election", node=node_id, subject="this node")
-        if api_state == cluster_state == _OPEN:
-            return nodes.NODE_UNREACHABLE.report("its ports are open, but it sends no echo", node=node_id, since=since)
-        detail = f"its API port {api_state}, and its cluster port {cluster_state}" if api_state else ""
-        return nodes.NODE_UNREACHABLE.report(detail, node=node_id, since=since)
+        return nodes.NODE_UNREACHABLE.report(_describe_ports(probe), node=node_id, since=since)
+
+
+def _describe_ports(probe: _ProbeResult) -> str:
+    if probe.api_state == probe.cluster_state == _OPEN:
+        return "its ports are open, but it sends no echo"
+    if probe.seal_status is not None:
+        return f"it is unsealed, but its cluster port {probe.cluster_state}"
+    return f"its API port {probe.api_state}, and its cluster port {probe.cluster_state}" if probe.api_state else ""
 
 
 async def _probe_port(url: str) -> str:

@@ -10,6 +10,7 @@ from strongroom_cluster.formats import OLDER_RELEASE_REMEDY, PREVIOUS_RELEASE
 from strongroom_cluster.health.conditions import EFFECTS, Condition, Severity
 from strongroom_cluster.health.incidents import Incident
 from strongroom_node.audit.delivery import DeviceDelivery
+from strongroom_node.ha.peers.last_words import RecentRestarts
 from strongroom_node.problems.declared import database, nodes, security
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem, format_period
@@ -17,6 +18,7 @@ from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.runtime.cluster.file import FileBackend
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.core import Core
+from strongroom_node.runtime.problems.seal_status import explain_seal
 
 TYPES_BY_CONDITION: Final = {
     Condition.READS_FAILING.value: nodes.READS_FAILING,
@@ -124,10 +126,16 @@ def _report_wrong_server(member: ClusterMember) -> list[Problem]:
 def check_restarts(member: ClusterMember) -> Iterator[Problem]:
     """Report that this node keeps restarting, which only its peers remember."""
     restarts = member.participant.find_own_restarts()
-    if restarts is None:
+    if restarts is not None:
+        yield from report_restarts(RecentRestarts(restarts.count, restarts.last_error, member.store.had_unclean_exit))
+
+
+def report_restarts(restarts: RecentRestarts) -> Iterator[Problem]:
+    """Report a node's recent restarts, if they are too many."""
+    if restarts.count < nodes.NODE_RESTARTING.threshold:
         return
-    if member.store.had_unclean_exit or restarts.last_error:
-        ending = "did not end cleanly" if member.store.had_unclean_exit else "shut down after an error"
+    if restarts.had_unclean_exit or restarts.last_error:
+        ending = "did not end cleanly" if restarts.had_unclean_exit else "shut down after an error"
         yield nodes.NODE_RESTARTING.report(restarts.last_error, count=restarts.count, ending=ending)
     elif restarts.count >= CLEAN_RESTARTS_MIN:
         yield nodes.NODE_RESTARTING.report(count=restarts.count, ending="ended cleanly")
@@ -200,9 +208,10 @@ def check_seals(core: Core) -> Iterator[Problem]:
 
 
 def describe_public_problems(core: Core) -> dict[str, Any]:
-    """Return what `sys/health` and `sys/leader` reveal here and on the active node: no path or error.
+    """Return what `sys/health`, `sys/leader` and `sys/seal-status` reveal here and on the active node.
 
-    The only name is that of a node whose writes this one waits for, because no token can be checked meanwhile.
+    The only error is the seal's. The only name is that of a node whose writes this one waits for, because no token can
+    be checked meanwhile.
     """
     return {"problems": [problem.describe() for problem in _list_public_problems(core)]}
 
@@ -214,6 +223,12 @@ def _report_lost_quorum(member: ClusterMember, voters: int, reachable: int) -> P
     return replace(report(f"other voters run a release before {PREVIOUS_RELEASE}"), remedy=OLDER_RELEASE_REMEDY)
 
 
+def _report_no_active_node(member: ClusterMember, voters: int, reachable: int) -> Problem:
+    if cause := member.coordination.outage_cause:
+        return replace(nodes.NO_ACTIVE_NODE.report(cause), remedy=database.OUTAGE_REMEDY)
+    return nodes.NO_ACTIVE_NODE.report(f"{reachable} of {voters} voters reachable" if voters else "")
+
+
 def _list_public_problems(core: Core) -> list[Problem]:
     conditions = core.store.conditions.read()
     details = {Condition.DATABASE_DIVERGED.value: _locate_missing_writes(core)}
@@ -223,7 +238,8 @@ def _list_public_problems(core: Core) -> list[Problem]:
     if not core.seal_manager.is_initialized:
         return [nodes.NODE_NOT_INITIALIZED.report()]
     if core.seal_manager.is_sealed:  # critical for the clients of this node, whatever the state of the others
-        return order_problems([*problems, replace(nodes.NODE_SEALED.report(), severity="critical")])
+        sealed = explain_seal(core.seal_manager.get_seal_status())
+        return order_problems([*problems, replace(sealed, severity="critical")])
     if not isinstance(core.cluster, ClusterMember) or core.cluster.conflict:
         return order_problems(problems)
     if (wrong_server := _report_wrong_server(core.cluster)) or Condition.DATABASE_DIVERGED in conditions:
@@ -235,8 +251,7 @@ def _list_public_problems(core: Core) -> list[Problem]:
     if voters and reachable <= voters // 2:
         problems.append(_report_lost_quorum(core.cluster, voters, reachable))
     elif (voters or not has_leader) and Condition.QUARANTINED not in conditions:
-        cause = f"{reachable} of {voters} voters reachable" if voters else core.cluster.coordination.outage_cause
-        problems.append(nodes.NO_ACTIVE_NODE.report(cause))
+        problems.append(_report_no_active_node(core.cluster, voters, reachable))
     else:
         # A sick leader without a successor may fail `sys/problems`, and a load balancer sends it no requests.
         leader = core.cluster.log.leader or ""

@@ -5,45 +5,66 @@ from typing import Final
 from msgspec.structs import replace
 
 from strongroom_cluster.health.conditions import Condition
-from strongroom_node.ha.peers.last_words import clean_quote
+from strongroom_node.ha.peers.last_words import NO_RESTARTS, RecentRestarts, clean_quote
 from strongroom_node.ha.peers.report import PeerReport, Quote
-from strongroom_node.problems.declared import nodes
+from strongroom_node.problems import commands
+from strongroom_node.problems.declared import database, nodes
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.problems.node import report_conditions
 
 _SYMPTOMS: Final = {Condition.READS_FAILING, Condition.FORWARDING_FAILING, Condition.SITE_UNCONFIRMED}
-_QUOTE_REMEDY: Final = (
-    'Correct what the node last reported; "journalctl -u strongroom -p err" as root on its host has the details.'
-)
-_START_REMEDY: Final = 'If it does not start, "strongroom-diagnose" as root on its host says why.'
+_QUOTE_REMEDY: Final = f"{commands.READ_WARNINGS} on its host has the details of what it last reported."
 _HANDSHAKE_REMEDY: Final = (
-    'Check the MTU: "ping -M do -s 1472 HOST" between the hosts must get a response or an error. Lower the MTU, or let'
-    " the firewalls pass ICMP."
+    f"Check the MTU: {commands.TEST_LINK} between the hosts must get a response or an error. If it gets neither, lower"
+    f" the MTU, or let the firewalls pass ICMP. Otherwise, {commands.SHOW_SERVICE} on its host shows its latest errors."
 )
 
 
 def explain_silence(
-    problem: Problem, report: PeerReport | None, dial_error: str, *, is_stalling: bool, earlier_error: str = ""
+    problem: Problem,
+    report: PeerReport | None,
+    dial_error: str,
+    *,
+    is_stalling: bool,
+    restarts: RecentRestarts = NO_RESTARTS,
 ) -> Problem:
-    """Quote a member's last report, and this node's last error in reaching it.
+    """Add a member's recent restarts, its last report, and this node's last error in reaching it.
 
     `is_stalling` means that the member's process responds, unlike a paused or hung one, but completes no handshake.
+    A node that lacks memory does that too, so it suggests the MTU only if the node has not recently crashed.
     """
+    is_unreachable = problem.code == nodes.NODE_UNREACHABLE.code
     quotes = [] if report is None else _list_quotes(report)
-    if earlier_error and report is not None and not (report.last_error or report.is_stopping):
-        quotes.append(f'The last error of an earlier run: "{earlier_error}"')
+    if restarts.last_error and report is not None and not (report.last_error or report.is_stopping):
+        quotes.append(f'The last error of an earlier run: "{restarts.last_error}"')
     evidence = [*quotes]
-    remedy = f"{_QUOTE_REMEDY} {problem.remedy}" if quotes else problem.remedy
-    if report is not None and report.is_stopping and problem.code != nodes.NODE_SEALED.code:
+    if is_unreachable and report is not None and report.is_stopping:
         evidence.append("It shut down, and has not joined again")
-        remedy = f"{remedy} {_START_REMEDY}"
-    if is_stalling:
+    if is_unreachable and is_stalling and not restarts.had_unclean_exit:
         evidence.append("It still accepts connections, but their TLS handshakes time out, as with a wrong MTU")
-        remedy = f"{_QUOTE_REMEDY} {_HANDSHAKE_REMEDY}" if quotes else _HANDSHAKE_REMEDY
-    if dial_error and problem.code != nodes.NODE_SEALED.code:
+        problem = replace(problem, remedy=_HANDSHAKE_REMEDY)
+    if is_unreachable and dial_error:
         evidence.append(f"The active node's last attempt to connect: {clean_quote(dial_error)}")
+    problem = add_restarts(problem, restarts)
+    remedy = f"{problem.remedy} {_QUOTE_REMEDY}" if quotes else problem.remedy
     return replace(problem, summary=". ".join([problem.summary, *evidence]), remedy=remedy)
+
+
+def add_restarts(problem: Problem, restarts: RecentRestarts) -> Problem:
+    """Add a silent member's recent restarts to its entry. After a crash, the remedy starts with finding its reason.
+
+    A sealed node and one that disagrees with its database keep their remedy, because they would not serve anyway.
+    """
+    if not restarts.count:
+        return problem
+    times = "once" if restarts.count == 1 else f"{restarts.count} times"
+    summary = f"{problem.summary}. It has restarted {times} within ten minutes"
+    if not restarts.had_unclean_exit:
+        return replace(problem, summary=summary)
+    has_own_cause = problem.code in {nodes.NODE_SEALED.code, database.DATABASE_DIVERGED.code}
+    remedy = problem.remedy if has_own_cause else f"{nodes.NODE_RESTARTING.remedy} {problem.remedy}"
+    return replace(problem, summary=f"{summary}, most recently after an unclean end", remedy=remedy)
 
 
 def _list_quotes(report: PeerReport) -> list[str]:
