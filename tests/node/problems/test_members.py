@@ -12,7 +12,7 @@ from support.fakes.vault import TLSServer, running_fake
 from support.harness.raft_node import running_raft_node
 from support.servers.server import free_port
 
-from strongroom_cluster.forwarding.sender import DIAL_TIMEOUT
+from strongroom_cluster.tls.dial import DIAL_TIMEOUT
 from strongroom_node.ha.join.client import RESPONSE_BYTES_MAX, JoinUnavailable
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.ha.node_records import NodeRecord
