@@ -18,7 +18,7 @@ from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import derive_client_id
-from strongroom_node.telemetry.failures import quote_failed_request
+from strongroom_node.telemetry.failures import describe_failure, quote_failed_request, read_response_error
 from strongroom_storage.errors import StorageError, WriteFenced
 
 _log = structlog.get_logger("http")
@@ -132,6 +132,9 @@ class RequestDispatcher:
             self._record_failure(request, error)
             raise
         else:
+            raw = None if response is None else response.raw
+            if raw is not None and raw.status >= 400 and not request.is_forwarded:
+                self._record_failure(request, read_response_error(raw))
             return response
         finally:
             self._in_flight.pop(request.id, None)
@@ -147,7 +150,8 @@ class RequestDispatcher:
             "request rejected",
             path=_get_full_path(request),
             operation=request.operation.value,
-            reason=(request.failure_reason or str(error))[:200] or type(error).__name__,
+            reason=describe_failure(request, error),
+            policies="" if request.auth is None else ",".join((*request.auth.policies, *request.identity_policies)),
             remote_address=request.remote_address,
             request_id=request.id,
         )

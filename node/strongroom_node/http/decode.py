@@ -199,7 +199,7 @@ def _require_patch_type(content_type: str, path: str) -> None:
     """Require a merge patch, except for SCIM, which has its own patch format. A namespace may precede its path."""
     media_type = content_type.split(";", 1)[0].strip().lower()
     if media_type != _MERGE_PATCH and f"/{scim.BASE_PATH}" not in f"/{path}":
-        raise HTTPLayerError(415, f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {content_type[:100]}")
+        raise HTTPLayerError(415, f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {content_type[:100]!r}")
 
 
 def _parse_wrap_ttl(text: str) -> float:

@@ -4,6 +4,7 @@ A message can contain a caller's input, a secret's path or an external system's 
 numbers and network addresses pass, and only outside quotes and if the caller has not sent them.
 """
 
+import json
 import re
 from collections.abc import Set as AbstractSet
 from itertools import groupby
@@ -14,11 +15,17 @@ from strongroom_node.problems.problem import VALUE_CHARACTERS_MAX
 HIDDEN: Final = "..."
 
 _QUOTED: Final = re.compile(r""""(?:\\.|[^"\\])*"?|(?<!\w)'(?:\\.|[^'\\])*'?|`[^`]*`?""", re.DOTALL)
-_PART: Final = r"(?:[a-z]+|[A-Z]{1,8}s?|[A-Z]{0,4}(?:[A-Z][a-z]{2,})+|[A-Z][a-z])"
+_PART: Final = r"(?:[a-z]+|[A-Z]{1,8}s?|[A-Z]{0,4}(?:[A-Z][a-z]{2,})+|[A-Z][a-rt-z])"
+"""No text matches two alternatives, because a word of such parts would take exponential time."""
 _ADDRESS: Final = r"[a-z0-9-]+(?:\.[a-z0-9-]+)+:[0-9]{2,5}"
 _PLAIN_WORD: Final = re.compile(rf"[(\[]?(?:{_PART}(?:[-_']{_PART})*|[0-9]{{1,5}}|{_ADDRESS})[)\],.:;?]*")
 _WORD_CHARACTERS_MAX: Final = 40
 _LETTERS_AND_DIGITS: Final = re.compile(r"[^\W_]+")
+
+
+def quote_input(text: str) -> str:
+    """Quote a caller's text like Go's `%q`, so that no quote in it ends the part that `redact_message` hides."""
+    return json.dumps(text, ensure_ascii=False)
 
 
 def split_input(text: str) -> list[str]:

@@ -6,6 +6,7 @@ from typing import Final, Protocol
 
 import msgspec
 
+from strongroom_node.problems.redaction import quote_input
 from strongroom_node.quotas.bucket import ENTITY_GROUPINGS, SHARED_GROUP, RateLimit, RateLimitBuckets, RateLimits
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
@@ -269,7 +270,7 @@ class QuotaStore:
             headers["X-Ratelimit-Reset"] = headers["Retry-After"]
         is_audited = self._config.enable_rate_limit_audit_logging
         raise TooManyRequests(
-            f'request path "{request.path}": rate limit quota exceeded',
+            f"request path {quote_input(request.path)}: rate limit quota exceeded",
             headers,
             is_recorded=is_audited,
         )

@@ -43,6 +43,10 @@ class BadRequestAs500(BadRequest):
     """
 
 
+class DecisionPending(BadRequest):
+    """A person has yet to confirm or approve. The caller polls until then, so this counts as no failure."""
+
+
 class CredentialsInvalid(BadRequest):
     """The name or the credential is wrong; the response must not reveal which. Counts toward user lockout."""
 

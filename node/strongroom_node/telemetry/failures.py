@@ -2,12 +2,19 @@
 
 import re
 from asyncio import CancelledError
+from contextlib import suppress
+from http import HTTPStatus
+from itertools import chain, islice
 from typing import Any, Final
 
+import msgspec
+
+from strongroom_node.problems.problem import VALUE_CHARACTERS_MAX
 from strongroom_node.problems.recurring import QuotedError
 from strongroom_node.problems.redaction import redact_message, split_input
 from strongroom_node.sdk.errors import (
     CredentialsInvalid,
+    DecisionPending,
     InvalidToken,
     NotFound,
     PermissionDenied,
@@ -15,59 +22,90 @@ from strongroom_node.sdk.errors import (
     RedirectToActive,
     RequestError,
 )
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log_format import LogMessage, sanitize_field
 
-INPUT_BYTES_MAX: Final = 32 << 10
-"""Splitting this much input takes a millisecond. The error of a larger request is quoted only by its type."""
+INPUT_CHARACTERS_MAX: Final = 32 << 10
+INPUT_VALUES_MAX: Final = 1000
+"""Splitting this much input takes about a millisecond. The error of a larger request is quoted only by its type."""
 
+_ERROR_BODY_BYTES_MAX: Final = 4096  # a plugin chooses the body
 _CANCELED: Final = "the request was canceled, because its client or max_request_duration did not allow more time"
 _MULTIERROR_MARKUP: Final = re.compile(r"\A\d+ errors? occurred:\n\t\* ")
 _CAUSE_FIELDS: Final = ("reason", "error")
-_FIXED_MESSAGE_ERRORS: Final = (CredentialsInvalid, InvalidToken, PolicyDenied)
+_FIXED_MESSAGE_ERRORS: Final = (CancelledError, CredentialsInvalid, InvalidToken, PolicyDenied)
 """Their texts are constants. Hiding a word of one would reveal that the caller has sent this word."""
 
 
+class _ErrorBody(msgspec.Struct):
+    """The text of an ACME problem document (RFC 7807), or of an OAuth error (RFC 6749)."""
+
+    detail: str = ""
+    error_description: str = ""
+
+
+def read_response_error(response: EncodedResponse) -> RequestError:
+    """Return the error that an engine has returned as a response, because its protocol has its own format."""
+    message = f"status {response.status}"
+    with suppress(*JSON_ERRORS):
+        body = msgspec.json.decode(response.body[:_ERROR_BODY_BYTES_MAX], type=_ErrorBody)
+        message = body.detail or body.error_description or message
+    return NotFound(message) if response.status == HTTPStatus.NOT_FOUND else RequestError(message)
+
+
+def describe_failure(request: Request, error: BaseException) -> str:
+    """Return the whole error for the log, with the reason that the caller is not told."""
+    return ": ".join(filter(None, _split_failure(request, error)))
+
+
 def quote_failed_request(request: Request, error: BaseException) -> QuotedError | None:
-    """Return the error of a request, unless the request is a tenant's or has only found nothing."""
+    """Return the error of a request, unless the request is a tenant's, or has only found nothing or no decision yet."""
     mount = request.mount
-    is_mounted = mount is not None and not mount.tainted
-    if request.namespace or isinstance(error, RedirectToActive) or (isinstance(error, NotFound) and is_mounted):
+    is_missing = isinstance(error, NotFound) and mount is not None and not mount.tainted
+    if request.namespace or is_missing or isinstance(error, RedirectToActive | DecisionPending):
         return None
     is_login = request.declaration is not None and request.declaration.unauthenticated
     is_common = isinstance(error, CancelledError | NotFound) or (isinstance(error, PermissionDenied) and not is_login)
     return QuotedError(_quote_error(request, error), "" if mount is None else mount.path, is_common=is_common)
 
 
-def _quote_error(request: Request, error: BaseException) -> str:
+def _split_failure(request: Request, error: BaseException) -> tuple[str, str]:
+    """Return the caller's message, unless the reason repeats it, and the reason, which has none of its input."""
     if isinstance(error, CancelledError):
-        return _CANCELED
+        return _CANCELED, ""
+    message = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
+    message = _MULTIERROR_MARKUP.sub("", message).replace("\n\t* ", ": ").strip() or type(error).__name__
+    reason = request.failure_reason
+    if isinstance(error, PolicyDenied) and request.auth is not None:
+        reason = "the token is valid, but its policies do not allow the request"
+    return ("" if reason and message.casefold() in reason.casefold() else message), reason
+
+
+def _quote_error(request: Request, error: BaseException) -> str:
     if isinstance(error, RequestError) and error.is_from_inline_login:
         return "inline authentication failed"  # its mount may be a tenant's, and its input is in the headers
-    message = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
-    message = _MULTIERROR_MARKUP.sub("", message).replace("\n\t* ", ": ")
-    if request.failure_reason:
-        message = f"{message}: {request.failure_reason}"
-    elif isinstance(error, _FIXED_MESSAGE_ERRORS):
-        return redact_message(message)
-    if not message or (request.unread is None and len(request.body) > INPUT_BYTES_MAX):
-        return type(error).__name__
-    return redact_message(message, _collect_input(request))
+    message, reason = _split_failure(request, error)
+    caller_input = set() if isinstance(error, _FIXED_MESSAGE_ERRORS) else _collect_input(request)
+    message = type(error).__name__ if caller_input is None else redact_message(message, caller_input)
+    return ": ".join(filter(None, (message, reason and redact_message(reason))))[:VALUE_CHARACTERS_MAX]
 
 
-def _collect_input(request: Request) -> set[str]:
-    """Return the words of the fields that the caller has sent, including those in the path."""
-    words: set[str] = set()
-    pending: list[Any] = list((request.fields | request.data).values())
-    while pending:
-        value = pending.pop()
+def _collect_input(request: Request) -> set[str] | None:
+    """Return the words of the fields that the caller has sent, including those in the path. None means too many."""
+    texts = []
+    values: list[Any] = list((request.fields | request.data).values())
+    for value in values:  # also those that the loop appends
+        if len(values) > INPUT_VALUES_MAX:
+            return None
         if isinstance(value, dict):
-            pending += [*value, *value.values()]
+            values += islice(chain.from_iterable(value.items()), INPUT_VALUES_MAX)
         elif isinstance(value, list | tuple):
-            pending += value
+            values += value[:INPUT_VALUES_MAX]
         else:
-            words.update(split_input(str(value)))
-    return words
+            texts.append(str(value))
+    return None if sum(map(len, texts)) > INPUT_CHARACTERS_MAX else set(split_input(" ".join(texts)))
 
 
 def quote_log_message(message: LogMessage) -> QuotedError | None:

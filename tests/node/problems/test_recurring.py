@@ -1,14 +1,17 @@
 """Errors that keep recurring become notes, and ordinary use causes none."""
 
 import asyncio
+import json
 import time
 from types import SimpleNamespace
 
 import pytest
 from msgspec import msgpack
+from structlog.testing import capture_logs
 from support.harness.clusters.cluster import PATIENT
 from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.clusters.workers import workers, write_workers_only_command
+from support.harness.edge import edge
 from support.harness.namespaces import create_namespaces, create_token
 from support.harness.node import running_node
 from support.harness.polling import wait_for
@@ -25,9 +28,16 @@ from strongroom_node.problems.recurring import (
     encode_errors,
 )
 from strongroom_node.runtime.host import HostServices
-from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid
+from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, DecisionPending, NotFound, RequestError
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.telemetry.failures import INPUT_BYTES_MAX, quote_failed_request, quote_log_message
+from strongroom_node.sdk.response import EncodedResponse
+from strongroom_node.telemetry.failures import (
+    INPUT_CHARACTERS_MAX,
+    INPUT_VALUES_MAX,
+    quote_failed_request,
+    quote_log_message,
+    read_response_error,
+)
 from strongroom_node.telemetry.log_format import LogMessage
 from strongroom_node.telemetry.metrics import Metrics
 
@@ -111,7 +121,11 @@ def test_invalid_list_of_a_peer_is_ignored():
         (BadRequest("bad value swordfish"), {"data": {"a": [{"b": "my\nSwordfish"}]}}, "bad value ..."),
         (BadRequest("bad key swordfish"), {"data": {"a": {"swordfish": 1}}}, "bad key ..."),
         (BadRequest("no secret payroll"), {"fields": {"path": "team/payroll"}}, "no secret ..."),
-        (BadRequest("bad value swordfish"), {"body": b" " * (INPUT_BYTES_MAX + 1)}, "BadRequest"),
+        (BadRequest("bad value swordfish"), {"data": {"a": " " * (INPUT_CHARACTERS_MAX + 1)}}, "BadRequest"),
+        (BadRequest("bad value swordfish"), {"data": {"a": [0] * INPUT_VALUES_MAX + ["swordfish"]}}, "BadRequest"),
+        (BadRequest("bad key 7"), {"data": {"a": dict.fromkeys(range(INPUT_VALUES_MAX))}}, "BadRequest"),
+        (CredentialsInvalid("wrong"), {"data": {"password": "user"}, "failure_reason": "No user."}, "wrong: No user."),
+        (BadRequest("the API is down"), {"failure_reason": "The API is down."}, "The API is down."),
         (CredentialsInvalid("invalid password"), {"data": {"password": "password"}}, "invalid password"),
         (asyncio.CancelledError(), {}, "the request was canceled"),
     ],
@@ -167,13 +181,19 @@ async def test_rate_limit_is_one_note_without_the_paths(node):
     assert await read_notes(node) == []
 
 
+async def test_quote_in_an_unknown_path_does_not_reveal_it(node):
+    await node.request("update", "sys/quotas/rate-limit/low", path="identity/", rate=1, interval="1h")
+    await keep_failing(node, "read", 'identity/a" payroll "b')
+    assert await read_notes(node) == [("identity/", "request path ... rate limit quota exceeded")]
+
+
 async def test_failing_logins_denials_and_a_missing_mount_are_notes(node):
     await node.request("update", "sys/auth/approle", type="approle")
     for number in range(10):
         node.time += 2
         await node.expect_error("update", "auth/approle/login", "", role_id=str(number), secret_id="secret")
         await node.expect_error("read", "kv/token", "revoked")
-        await node.expect_error("read", "gone/payroll")
+        await node.expect_error("read", 'gone/a" payroll "b')
     assert await read_notes(node) == [
         ("auth/approle/", "invalid role or secret ID"),
         ("kv/", "permission denied: invalid token"),
@@ -187,6 +207,58 @@ async def test_note_has_the_reason_that_a_login_does_not_tell_its_caller(node):
         await keep_failing(node, "update", "auth/approle/login", "", role_id="a", secret_id="b")
     reason = "The user is locked out after too many failed logins."
     assert await read_notes(node) == [("auth/approle/", f"permission denied: {reason}")]
+
+
+async def test_denial_by_a_policy_says_so_and_the_log_names_the_policies(node):
+    await node.policy("shop", 'path "kv/old" { capabilities = ["read"] }')
+    token = await node.token("shop")
+    with capture_logs() as logs:
+        await keep_failing(node, "read", "kv/new", token)
+    text = "permission denied: the token is valid, but its policies do not allow the request"
+    assert await read_notes(node) == [("kv/", text)]
+    assert {(line["reason"], line["policies"]) for line in logs} == {(text, "shop")}
+
+
+async def test_log_has_the_whole_error(node):
+    with capture_logs() as logs:
+        error = await node.expect_error("read", "gone/" + "a" * 300)
+    assert [line["reason"] for line in logs] == [str(error)]
+
+
+async def test_error_in_the_format_of_another_protocol_is_a_note(node):
+    for _ in range(3):
+        node.time += 6
+        response = await node.request("update", "identity/oidc/provider/default/token", "", client_id="x")
+    assert await read_notes(node) == [("identity/", json.loads(response.raw.body)["error_description"])]
+
+
+@pytest.mark.parametrize(
+    ("status", "body", "error_type", "message"),
+    [
+        (403, b'{"detail": "the account is revoked", "status": 403}', RequestError, "the account is revoked"),
+        (502, b"<html>", RequestError, "status 502"),
+        (400, b'{"detail": 1}', RequestError, "status 400"),
+        (404, b"", NotFound, "status 404"),
+    ],
+)
+def test_error_is_read_from_a_response(status, body, error_type, message):
+    error = read_response_error(EncodedResponse(status, body))
+    assert (type(error), error.messages) == (error_type, (message,))
+
+
+def test_poll_for_a_pending_decision_is_no_error():
+    assert quote_failed_request(Request(Operation.UPDATE, "a"), DecisionPending("authorization_pending")) is None
+
+
+async def test_rejection_by_the_listener_is_quoted_without_input_and_logged():
+    async with edge() as listener:
+        client = await listener.connect()
+        with capture_logs() as logs:
+            await client.request(b"PATCH /v1/a HTTP/1.1\r\nHost: a\r\nContent-Type: run 'this\" now\r\n\r\n")
+            await client.request(b"GET /v1/a?list=x HTTP/1.1\r\nHost: a\r\n\r\n")
+        texts = [error.text for error in listener.core.errors]
+    assert texts == ["PATCH requires Content-Type of ... provided ...", "status 400"]
+    assert [line["remote_address"] for line in logs if line["event"] == "request rejected"] == ["127.0.0.1"] * 2
 
 
 async def test_error_of_an_inline_login_is_not_quoted(node):

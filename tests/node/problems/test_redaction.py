@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongroom_node.problems import redaction
 from strongroom_node.problems.problem import VALUE_CHARACTERS_MAX
 from strongroom_node.problems.redaction import redact_message, split_input
 
@@ -38,6 +39,11 @@ def test_cause_is_kept(message):
 )
 def test_everything_else_is_hidden(message, expected):
     assert redact_message(message) == expected
+
+
+def test_word_of_many_ambiguous_parts_takes_linear_time(monkeypatch):
+    monkeypatch.setattr(redaction, "_WORD_CHARACTERS_MAX", VALUE_CHARACTERS_MAX)  # 2**90 steps would never end
+    assert redact_message("As-" * 90 + "!") == "..."
 
 
 def test_input_of_the_caller_is_hidden_in_any_case_and_in_part():

@@ -14,7 +14,7 @@ from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.exchange import LOGIN_FAILED_PREFIX, STATE_EXPIRED_MESSAGE
 from strongroom_node.auth.jwt.record import CALLBACK_MODE_DEVICE, CALLBACK_MODE_DIRECT, ROLES, Role
 from strongroom_node.auth.jwt.state import OAuthState
-from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, DecisionPending, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -110,7 +110,7 @@ def _derive_confirmation(issuer: TokenIssuer, pending_login: OAuthState, code: s
 async def poll(engine: JWTEngine, request: Request) -> Response | None:
     """Complete a direct or device login. Each login can be completed only once.
 
-    Raises BadRequest (`authorization_pending`) until the user confirms.
+    Raises DecisionPending (`authorization_pending`) until the user confirms.
     """
     issuer = engine.require_issuer()
     pending_login, role = exchange.load_state_and_role(engine, request, (CALLBACK_MODE_DIRECT, CALLBACK_MODE_DEVICE))
@@ -125,7 +125,7 @@ async def poll(engine: JWTEngine, request: Request) -> Response | None:
 def _load_confirmed_login(engine: JWTEngine, pending_login: OAuthState) -> Login:
     stored = engine.view.get(pending_login.result_key)
     if stored is None:
-        raise BadRequest(PENDING)
+        raise DecisionPending(PENDING)
     confirmed = msgspec.msgpack.decode(stored, type=ConfirmedLogin)
     require_unchanged(confirmed.role_index, engine.view.get_modify_index(ROLES.prefix + pending_login.role))
     return confirmed.login
@@ -134,7 +134,7 @@ def _load_confirmed_login(engine: JWTEngine, pending_login: OAuthState) -> Login
 async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role) -> Login:
     interval_seconds = pending_login.poll_interval or role.poll_interval or POLL_INTERVAL_SECONDS
     if not issuer.poll_limiter.admit(pending_login.id, interval_seconds, engine.system.now()):
-        raise BadRequest(SLOW_DOWN)
+        raise DecisionPending(SLOW_DOWN)
     metadata = await issuer.metadata.get()
     device_code = state.read_device_code(issuer.config.state_key, pending_login)
     verifier = exchange.derive_pkce_verifier(issuer, pending_login) if pending_login.uses_device_pkce else ""
@@ -145,7 +145,7 @@ async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: 
             raise UpstreamFailed(f"error polling for device authorization: {error}") from error
         if error_code := str(tokens.get("error") or ""):
             if error_code in {PENDING, SLOW_DOWN}:
-                raise BadRequest(error_code)
+                raise DecisionPending(error_code)
             raise BadRequest(f"authorization failed: {issuer.provider.describe_device_error(error_code)}")
         user = await exchange.read_claims(engine, issuer, pending_login, role, tokens)
     return await exchange.build_login(engine, issuer, pending_login, role, user)

@@ -28,7 +28,14 @@ from strongroom_node.core.wrapping import INVALID_TOKEN
 from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, encode_request
 from strongroom_node.policy.permission import Decision
-from strongroom_node.sdk.errors import BadRequest, InvalidToken, PermissionDenied, RequestTooLarge, Unavailable
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    DecisionPending,
+    InvalidToken,
+    PermissionDenied,
+    RequestTooLarge,
+    Unavailable,
+)
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Where
@@ -219,7 +226,7 @@ class ApprovalStep:
             reason = f": {denial.reason}" if denial.reason else ""
             raise PermissionDenied(f"request was denied by {self.approvers.format_name(denial)}{reason}")
         if not self.approvers.is_approved(pending, pending.factors):
-            raise BadRequest(NOT_APPROVED)
+            raise DecisionPending(NOT_APPROVED)
 
     # --- for `sys/wrapping/unwrap`
 

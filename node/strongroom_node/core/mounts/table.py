@@ -5,6 +5,7 @@ from collections.abc import Iterable
 import msgspec
 
 from strongroom_node.core.mounts.trash import MountTrash, TrashedMount
+from strongroom_node.problems.redaction import quote_input
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_node.tokens.ttl import TTLLimits
@@ -215,7 +216,7 @@ def _require_free_path(path: str, paths: Iterable[str]) -> None:
 
 def build_no_route_error(path: str) -> NotFound:
     """Return the error for a path that no mount serves."""
-    return NotFound(f'no handler for route "{path}". route entry not found.')
+    return NotFound(f"no handler for route {quote_input(path)}. route entry not found.")
 
 
 def _build_storage_key(mount: Mount) -> str:

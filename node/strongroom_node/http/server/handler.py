@@ -43,7 +43,7 @@ async def handle_request(responder: Responder, request: web.BaseRequest) -> web.
             response = EncodedResponse(101)  # not sent: the connection is closing
         return APIResponse(connection, head, response, lingers=upload is not None and not upload.discard_rest())
     except HTTPLayerError as error:
-        responder.record_rejection(error)
+        responder.record_rejection(error, connection)
         return build_rejection(connection, error)
     except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 -- the HTTP edge
         log_unsent_error(error)

@@ -140,5 +140,5 @@ def _drop_opaque_headers(headers: CIMultiDictProxy[str]) -> CIMultiDictProxy[str
         if not _NOT_UTF8.search(value):
             valid_headers.add(name, value)
         elif name.lower() in _INTERPRETED_HEADERS or name.lower().startswith("x-vault-"):
-            raise HTTPLayerError(400, f"the header {name.lower()} is not UTF-8")
+            raise HTTPLayerError(400, f'the header "{name.lower()}" is not UTF-8')
     return CIMultiDictProxy(valid_headers)

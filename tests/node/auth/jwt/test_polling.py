@@ -12,7 +12,7 @@ import pytest
 from strongroom_node.auth.jwt import oidc, poll_limiter, state
 from strongroom_node.auth.jwt.provider import DiscoveryDocument, ProviderClient
 from strongroom_node.auth.jwt.record import Config
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, TooManyRequests, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, DecisionPending, PermissionDenied, TooManyRequests, UpstreamFailed
 from strongroom_node.sdk.web import WebResponse
 
 SERVER = "https://vault.example/v1/auth/oidc/oidc/callback"
@@ -48,7 +48,7 @@ async def test_device_login_completes_once_after_the_user_allows_it(oidc_mount, 
     started = await start(oidc_mount, "device", allowed_redirect_uris="")
     assert (started["poll_interval"], started["user_code"] in started["auth_url"]) == ("5", True)
     for provider.demands_slow_down, message in ((False, "authorization_pending"), (True, "slow_down")):
-        with pytest.raises(BadRequest, match=f"^{message}$"):
+        with pytest.raises(DecisionPending, match=f"^{message}$"):
             await poll(oidc_mount, started)
         oidc_mount.clock.advance(5)
     assert not oidc_mount.engine.view.walk(state.STATE_PREFIX)
@@ -233,7 +233,7 @@ async def test_login_in_direct_callback_mode_needs_user_confirmation_and_complet
     page = await visit(oidc_mount, provider, started, code='"><script>')
     assert b"<b>192.0.2.7</b>" in page.body
     assert b"<script>" not in page.body
-    with pytest.raises(BadRequest, match=r"^authorization_pending$"):
+    with pytest.raises(DecisionPending, match=r"^authorization_pending$"):
         await poll(oidc_mount, started)
     assert (await submit(oidc_mount, await visit(oidc_mount, provider, started))).status == 200
     provider.user = {"sub": "bob", "email": "bob@example.org"}
@@ -253,7 +253,7 @@ async def test_client_that_started_a_direct_login_cannot_confirm_it_for_the_user
     users_callback = await asyncio.to_thread(provider.browse, started["auth_url"])
     for fields in ({}, {"confirmation": "true"}):
         assert b"Confirm login" in (await submit(oidc_mount, own_page, code=users_callback["code"], **fields)).body
-    with pytest.raises(BadRequest, match=r"^authorization_pending$"):
+    with pytest.raises(DecisionPending, match=r"^authorization_pending$"):
         await poll(oidc_mount, started)
 
 

@@ -9,6 +9,7 @@ from support.harness.audit import wait_for_entries
 from strongroom_node.core.approvals import step, store
 from strongroom_node.sdk.errors import (
     BadRequest,
+    DecisionPending,
     InvalidToken,
     NotFound,
     PermissionDenied,
@@ -26,7 +27,7 @@ async def test_control_group_request_can_be_unwrapped_only_once_and_only_after_t
     pending = await team.defer()
     assert (pending.ttl, pending.creation_path) == (3600, "kv/data/prod/db")
     for approver in ("bob", "carol"):
-        with pytest.raises(BadRequest, match="request needs further approval"):
+        with pytest.raises(DecisionPending, match="request needs further approval"):
             await team.unwrap(pending)
         assert await team.approve(pending, approver) == (approver == "carol")
     response = await team.send("eve", "update", "sys/wrapping/unwrap", token=pending.token)

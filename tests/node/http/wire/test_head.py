@@ -25,7 +25,7 @@ async def test_non_utf8_vault_header_is_reported_by_name():
     async with edge() as node:
         client = await node.connect()
         response = await client.request(b"GET /v1/a HTTP/1.1\r\nHost: a\r\nX-Vault-Token: \xff\r\n\r\n")
-    assert response.errors == ["the header x-vault-token is not UTF-8"]
+    assert response.errors == ['the header "x-vault-token" is not UTF-8']
 
 
 _POST = b"POST /v1/a HTTP/1.1\r\nHost: a\r\n"
