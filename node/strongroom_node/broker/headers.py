@@ -177,6 +177,16 @@ def check_response(response: h11.Response, *, is_masked: bool) -> None:
         raise RelayFailed(Cause.RESPONSE_PARTIAL, "the response is a byte range, so a key in it could not be masked")
 
 
+def _is_withheld(header: Header) -> bool:
+    """Return whether a header is dropped from the response to a request with a key.
+
+    A session cookie would work without the broker: beyond the service's path and methods, and after a revocation. A
+    client that is offered byte ranges would request several, get the whole body each time, and join the copies.
+    """
+    name = header[0].lower()
+    return name in {b"set-cookie", b"set-cookie2"} or (name == b"accept-ranges" and b"bytes" in header[1].lower())
+
+
 def build_caller_response(response: h11.Response, secrets: Sequence[bytes], *, is_last: bool) -> h11.Response:
     """Return the head to send for a checked response. With `is_last`, it announces that the connection will close."""
     headers = [
@@ -184,7 +194,7 @@ def build_caller_response(response: h11.Response, secrets: Sequence[bytes], *, i
         if name.lower() == b"content-length"  # a short numeric key must not make it invalid
         else (mask_secrets(name, secrets), mask_secrets(value, secrets))
         for name, value in _list_end_to_end_headers(response)
-        if name.lower() != ERROR_HEADER.lower()
+        if name.lower() != ERROR_HEADER.lower() and not (secrets and _is_withheld((name, value)))
     ]
     if is_last:
         headers.append((b"Connection", b"close"))

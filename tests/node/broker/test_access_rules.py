@@ -361,6 +361,15 @@ async def test_only_bytes_that_could_start_the_key_are_delayed(bench, local):
     assert await tunnel.read_until(b"0\r\n\r\n") == build_chunk(MASK + b" ") + build_chunk(b"MARK") + build_chunk(b"")
 
 
+@ALL_MODES
+@pytest.mark.guarantee(label="G69")
+async def test_caller_gets_no_cookie_for_a_request_with_a_key(bench, mode):
+    cookies = ("Set-Cookie: login=a; HttpOnly", "set-cookie: csrf=b", "Set-Cookie2: login=c")
+    bench.api.response = build_response(b"ok", *cookies, "ETag: d")
+    reply = await (await bench.start_broker(mode)).request("GET /")
+    assert reply.headers == {"etag": "d", "content-length": "2"}
+
+
 @pytest.mark.parametrize(
     "headers", [["Content-Encoding: gzip"], ["Content-Encoding: identity", "content-encoding: identity, br"]]
 )

@@ -148,6 +148,19 @@ async def test_other_paths_keep_their_headers_and_encoding(bench):
     assert [value for _, value in bench.api.requests[0].headers[1:]] == ["mine", "gzip", "bytes=0-0"]
 
 
+async def test_other_paths_keep_their_cookies_and_byte_ranges(bench):
+    bench.api.response = build_response(b"", "Set-Cookie: a=b", "Accept-Ranges: bytes")
+    reply = await (await bench.start_local(bench.service("/shop/*"))).request("GET /other")
+    assert reply.headers == {"set-cookie": "a=b", "accept-ranges": "bytes", "content-length": "0"}
+
+
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+async def test_response_to_a_request_with_a_key_offers_no_byte_ranges(bench, local, method):
+    for unit, relayed in (("bytes", None), ("items, Bytes", None), ("items", "items")):
+        bench.api.response = build_response(b"", f"Accept-Ranges: {unit}")
+        assert (await local.request(f"{method} /")).headers.get("accept-ranges") == relayed
+
+
 async def test_page_of_items_and_a_rejected_range_are_no_byte_ranges(bench, local):
     bench.api.response = build_response(b"[]", "Content-Range: 0-9/20", status="206 Partial")
     assert (await local.request("GET /", "Range: 0-9")).status == 206
