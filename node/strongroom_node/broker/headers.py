@@ -64,7 +64,7 @@ class KeyPlacement:
         if not self.username:
             return Credential((name, (self.prefix + key).encode()), (key.encode(),))
         encoded = base64.b64encode(f"{self.username}:{key}".encode())
-        # JSON and URL encoders escape the padding.
+        # An API may echo it without the padding.
         return Credential((name, b"Basic " + encoded), (key.encode(), encoded, encoded.rstrip(b"=")))
 
 

@@ -345,20 +345,40 @@ async def test_key_and_its_basic_form_are_masked_in_every_part_of_a_response(ben
     assert b"MARKED" not in reply.raw
 
 
-async def test_only_bytes_that_could_start_the_key_are_delayed(bench, local):
+@BOTH_BROKERS
+@pytest.mark.guarantee(label="G69")
+async def test_escaped_key_is_masked_in_a_header_and_in_the_body(bench, mode):
+    await bench.put_key("MARKED/a+b=")
+    bench.api.response = build_response(rb'"MARKED\/a\u002Bb="', "Location: /?key=MARKED%2Fa%2Bb%3D")
+    reply = await (await bench.start_broker(mode)).request("GET /")
+    assert (reply.headers["location"], reply.body) == ("/?key=" + "*" * 17, b'"%s"' % (b"*" * 17))
+
+
+@BOTH_BROKERS
+@pytest.mark.guarantee(label="G69")
+async def test_response_is_split_alike_whether_or_not_it_ends_with_the_start_of_the_key(bench, mode):
+    tunnel = await (await bench.start_broker(mode)).open_tunnel()
+    responses = set()
+    for ending in (KEY[:6], KEY[:5] + "x", "xxxxxx"):
+        bench.api.response = CHUNKED_HEAD + build_chunk(b"." * 100 + ending.encode()) + build_chunk(b"")
+        responses.add((await tunnel.request("GET /")).raw.replace(ending.encode(), b"ENDING"))
+    assert len(responses) == 1
+
+
+async def test_only_an_incomplete_line_is_delayed(bench, local):
     has_arrived = asyncio.Event()
 
     async def respond(request, writer):
         writer.write(CHUNKED_HEAD + build_chunk(b"data: 1\n\n" + KEY[:6].encode()))
         await has_arrived.wait()
-        writer.write(build_chunk(KEY[6:].encode() + b" MARK") + build_chunk(b""))
+        writer.write(build_chunk(KEY[6:].encode() + b"\nMARK") + build_chunk(b""))
 
     bench.api.response = respond
     tunnel = await local.open_tunnel()
     tunnel.send("GET /")
     await tunnel.read_until(b"data: 1\n\n\r\n")
     has_arrived.set()
-    assert await tunnel.read_until(b"0\r\n\r\n") == build_chunk(MASK + b" ") + build_chunk(b"MARK") + build_chunk(b"")
+    assert await tunnel.read_until(b"0\r\n\r\n") == build_chunk(MASK + b"\n") + build_chunk(b"MARK") + build_chunk(b"")
 
 
 @ALL_MODES
