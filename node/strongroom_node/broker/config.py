@@ -88,7 +88,7 @@ class _Settings:
 
 def parse_local_config(text: str) -> tuple[Service, ...]:
     """Parse the file of `run -broker`. Raises HCLError."""
-    tree = hcl.parse(text)
+    tree = hcl.parse(text, has_secrets=True)
     _Settings(hcl.Block((), tree, tree), (), "broker")
     blocks = _list_blocks(tree, "broker", 0)
     if len(blocks) != 1:

@@ -116,6 +116,13 @@ def test_invalid_file_is_rejected(text, message):
         parse_local_config(text.replace(" S ", f" {format_service()} "))
 
 
+@pytest.mark.parametrize("setting", ["field = MARKED", "MARKED", 'field = "a" MARKED'])
+def test_syntax_error_quotes_no_value(setting):
+    with pytest.raises(HCLError, match=r"At \d+:") as error:
+        parse_local_config(f'broker {{ service "a" {{\n{setting}\n}} }}')
+    assert "MARKED" not in str(error.value)
+
+
 def test_proxy_needs_no_sink_or_listener_for_a_broker(load):
     loaded = load()
     assert (loaded.errors, loaded.notices) == ((), ())

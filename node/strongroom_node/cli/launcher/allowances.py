@@ -13,7 +13,7 @@ from strongroom_node.cli.launcher.project import list_project_directories, parse
 def load_allowed_names(path: str) -> list[str]:
     """Return the names that the file allows in the working directory. Raises UsageFailed."""
     try:
-        tree = hcl.parse(decode_document(Path(path).read_bytes(), "the file"))
+        tree = hcl.parse(decode_document(Path(path).read_bytes(), "the file"), has_secrets=True)
         return _select_names(tree, list_project_directories())
     except (OSError, ValueError, RuntimeError) as error:  # RuntimeError: an unknown ~user, or a loop of links
         reason = error.strerror if isinstance(error, OSError) else error

@@ -76,7 +76,7 @@ def _find_file() -> Path:
 
 def _read_file(path: Path) -> str:
     status = path.lstat()
-    if not stat.S_ISREG(status.st_mode):  # a link to the token file would put the token into a syntax error
+    if not stat.S_ISREG(status.st_mode):  # an error could quote the names in any file that a link leads to
         raise ValueError("it must be a regular file, not a link")
     # Any user can create a file in a parent such as /tmp. One who owns the working directory controls it anyway.
     if sys.platform != "win32" and status.st_uid not in {0, os.geteuid(), Path.cwd().stat().st_uid}:
@@ -88,7 +88,7 @@ def _read_file(path: Path) -> str:
 
 def parse_project(text: str) -> Project:
     """Parse a project file. An unknown or repeated setting is an error. Raises ValueError."""
-    tree = hcl.parse(text)
+    tree = hcl.parse(text, has_secrets=True)
     _check_settings(tree, ("paths", "exclude", "default_env", "env"))
     environments: dict[str, SecretSelection] = {}
     for item in tree.find_all("env"):

@@ -63,3 +63,10 @@ def test_file_of_the_user_allows_a_name_everywhere_or_in_one_repository(run, tex
 @pytest.mark.parametrize("variables", [{"XDG_CONFIG_HOME": ".config"}, {"HOME": "."}])
 def test_file_in_the_clone_allows_nothing(run, variables):
     assert "-allow=FLASK_APP" in run({"shop/src/.config/strongroom/run.hcl": ALLOW}, "-path=kv/a", **variables)
+
+
+@pytest.mark.parametrize(("file", "name"), [("shop/.strongroom.hcl", "paths"), (".config/strongroom/run.hcl", "allow")])
+def test_syntax_error_quotes_no_value(run, file, name):
+    error = run({"shop/.strongroom.hcl": 'paths = ["kv/a"]', file: f"{name} = MARKED"})
+    assert f"{file}: At 1:9" in error
+    assert "MARKED" not in error
