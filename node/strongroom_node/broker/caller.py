@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from typing import Final
 
 import h11
 
@@ -17,6 +18,13 @@ from strongroom_node.broker.errors import Cause, RelayFailed
 from strongroom_node.broker.headers import ERROR_HEADER, Header, has_body, is_too_large
 from strongroom_node.broker.streams import HTTPConnection, Stream, TCPStream, TLSStream
 from strongroom_node.broker.targets import Authority, parse_authority
+
+_REQUIRED_HEADERS: Final[dict[Cause, list[Header]]] = {
+    Cause.CONNECT_REQUIRED: [(b"Allow", b"CONNECT")],
+    Cause.PASSWORD_REQUIRED: [(b"Proxy-Authenticate", b'Basic realm="strongroom broker"')],
+    Cause.WEBSOCKET_UNSUPPORTED: [(b"Upgrade", b"HTTP/1.1"), (b"Connection", b"upgrade")],
+}
+"""The headers that RFC 9110 requires with the statuses 405, 407 and 426."""
 
 
 @dataclass(slots=True)
@@ -108,10 +116,10 @@ class Caller:
     def parse_connect(self, request: h11.Request) -> Authority:
         """Return the target of the first request, which must be a CONNECT."""
         if request.method != b"CONNECT":
-            raise RelayFailed(
-                Cause.CONNECT_REQUIRED,
-                "the broker relays only HTTPS, through CONNECT; for plain HTTP, add the host to NO_PROXY",
-            )
+            advice = "for plain HTTP, add the host to NO_PROXY"
+            if request.target.lower().startswith(b"https://"):
+                advice = "this client must open a tunnel for an https:// URL, as axios does since 1.16.1"
+            raise RelayFailed(Cause.CONNECT_REQUIRED, f"the broker relays only HTTPS, through CONNECT; {advice}")
         self.record.method = "CONNECT"
         authority = parse_authority(request.target.decode())
         if authority is None or has_body(request):
@@ -139,9 +147,7 @@ class Caller:
         self._is_record_due = True
         if self.http.protocol.our_state not in {h11.IDLE, h11.SEND_RESPONSE}:
             return
-        headers = [(ERROR_HEADER, error.cause.code.encode())]
-        if error.cause is Cause.PASSWORD_REQUIRED:
-            headers.append((b"Proxy-Authenticate", b'Basic realm="strongroom broker"'))
+        headers = [(ERROR_HEADER, error.cause.code.encode()), *_REQUIRED_HEADERS.get(error.cause, ())]
         body = json.dumps({"error": error.cause.code, "message": str(error)}).encode() + b"\n"
         await self.respond(error.cause.status, b"application/json", body, *headers)
 

@@ -186,3 +186,9 @@ def test_manual_lists_every_error_and_limit():
     section = text.partition("\n## Limits\n")[2].partition("\n## ")[0]
     listed = [float(number) * (1024 if unit else 1) for number, unit in re.findall(r"\| ([\d.]+)( KiB)?", section)]
     assert listed == [value for name, value in vars(limits).items() if name.isupper()]
+
+
+@pytest.mark.parametrize("client", ["aiohttp", "axios", "Java", "Stripe"])
+def test_manual_lists_a_common_client_that_does_not_work_by_default(client):
+    section = MANUAL.read_text().partition("### Clients\n")[2].partition("\n#")[0]
+    assert f"\n| {client}" in section

@@ -231,6 +231,21 @@ async def test_websocket_gets_426_and_http_1_0_gets_400(bench, local):
     assert (await tunnel.receive()).error == (400, "invalid_request")
 
 
+@pytest.mark.parametrize("mode", ["local", "shared"])
+async def test_405_has_allow_and_426_has_upgrade(bench, mode):
+    broker = await bench.start_broker(mode)
+    reply = await (await broker.connect()).request(f"GET http://{bench.authority}/")
+    assert (reply.status, reply.headers.get("allow")) == (405, "CONNECT")
+    reply = await broker.request("GET /", "Upgrade: websocket")
+    assert (reply.status, reply.headers.get("upgrade")) == (426, "HTTP/1.1")
+    assert b"connection: upgrade\r\n" in reply.raw.lower()
+
+
+@pytest.mark.parametrize(("scheme", "advice"), [("http", "add the host to NO_PROXY"), ("https", "must open a tunnel")])
+async def test_request_outside_a_tunnel_gets_advice_for_its_scheme(bench, local, scheme, advice):
+    assert advice in (await (await local.connect()).request(f"GET {scheme}://{bench.authority}/")).message
+
+
 async def test_upstream_connection_is_reused_only_with_the_same_key(bench):
     tunnel = await (await bench.start_local(bench.service("/shop/*"))).open_tunnel()
     for path in ("/shop/a", "/shop/b", "/other", "/other", "/shop/c"):
