@@ -23,7 +23,7 @@ from strongroom_node.broker.dialer import connect, describe_error
 from strongroom_node.broker.errors import BrokerFailed, Cause, RelayFailed
 from strongroom_node.broker.headers import parse_proxy_password
 from strongroom_node.broker.listener import Listener, bind_socket
-from strongroom_node.broker.manifest import PEM_CERTIFICATE, Manifest
+from strongroom_node.broker.manifest import PEM_CERTIFICATE, Manifest, is_tool_ca_variable
 from strongroom_node.broker.remote import RemoteBroker
 from strongroom_node.broker.streams import join_streams
 from strongroom_node.broker.targets import Authority
@@ -71,11 +71,12 @@ async def open_broker(
     password = secrets.token_hex(16)
     listener = Listener(partial(_serve_program, password, manifest, serve_tunnel), warn_about_internal_error)
     async with cleanup:
-        bundle_path = _write_bundle(manifest.ca_pem, cleanup)
+        bundle_path = _write_bundle([*_list_trusted_roots(), manifest.ca_pem], cleanup)
+        tool_variables = _write_tool_bundles(manifest.ca_pem, cleanup)
         listening_socket = cleanup.enter_context(bind_socket(Authority("127.0.0.1", 0)))
         await cleanup.enter_async_context(listener.serve(listening_socket))
         proxy_url = f"http://broker:{password}@127.0.0.1:{listening_socket.getsockname()[1]}"
-        yield manifest.build_variables(proxy_url, bundle_path, os.environ)
+        yield tool_variables | manifest.build_variables(proxy_url, bundle_path, os.environ)
 
 
 async def _serve_program(password: str, manifest: Manifest, serve_tunnel: _TunnelServer, caller: Caller) -> None:
@@ -127,29 +128,46 @@ async def _create_interceptor(services: Sequence[Service], session: Session) -> 
     return Interceptor(services, session)
 
 
-def _write_bundle(ca_pem: str, cleanup: AsyncExitStack) -> str:
+def _write_tool_bundles(ca_pem: str, cleanup: AsyncExitStack) -> dict[str, str]:
+    """Return a replacement for each inherited variable that selects a tool's CAs.
+
+    The tool keeps its own CAs, which it needs for other hosts. A value that is no path, such as conda's `true`, stays.
+    """
+    return {
+        name: _write_bundle([*_read_certificates(path), ca_pem], cleanup)
+        for name, path in os.environ.items()
+        if is_tool_ca_variable(name) and os.path.exists(path)  # noqa: PTH110 -- Path reads "" as ".", and can raise
+    }
+
+
+def _write_bundle(certificates: Sequence[str], cleanup: AsyncExitStack) -> str:
     try:
         directory = cleanup.enter_context(
             tempfile.TemporaryDirectory(prefix="strongroom-broker-", ignore_cleanup_errors=True)
         )
         path = Path(directory, "bundle.pem")
-        path.write_text("".join(f"{pem.strip()}\n" for pem in (*_list_trusted_roots(), ca_pem)), "ascii")
+        path.write_text("".join(f"{pem.strip()}\n" for pem in certificates), "ascii")
     except OSError as error:
         raise BrokerFailed(f"the broker cannot write a temporary file: {describe_error(error)}") from error
     return str(path)
 
 
 def _list_trusted_roots() -> list[str]:
-    """List the CAs that this process trusts, in PEM. Whatever else their files hold, such as a key, is left out."""
+    """List the CAs that this process trusts, in PEM."""
     paths = ssl.get_default_verify_paths()  # these follow SSL_CERT_FILE and SSL_CERT_DIR
-    files = [Path(paths.cafile)] if paths.cafile else []
-    if paths.capath:
-        files += sorted(path for path in Path(paths.capath).glob("*") if _HASHED_NAME.fullmatch(path.name))
-    roots: list[str] = []
-    for path in files:
-        with suppress(OSError):  # OpenSSL also skips a file that it cannot read
-            roots += PEM_CERTIFICATE.findall(path.read_text("latin-1"))
+    roots = [pem for path in (paths.cafile, paths.capath) if path for pem in _read_certificates(path)]
     if sys.platform == "win32":
         context = create_client_context(Verification.FULL, has_own_cas=False)
         roots += map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True))
     return list(dict.fromkeys(roots))
+
+
+def _read_certificates(location: str) -> list[str]:
+    """Read the PEM certificates of a file or a directory of CAs. Whatever else is there, such as a key, is left out."""
+    path = Path(location)
+    files = sorted(file for file in path.glob("*") if _HASHED_NAME.fullmatch(file.name)) if path.is_dir() else [path]
+    certificates: list[str] = []
+    for file in files:
+        with suppress(OSError):  # OpenSSL also skips a file that it cannot read
+            certificates += PEM_CERTIFICATE.findall(file.read_text("latin-1"))
+    return certificates

@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from typing import Final
 
 import msgspec
@@ -17,6 +18,18 @@ BUNDLE_VARIABLES: Final = (
     *("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO"),
     *("NODE_EXTRA_CA_CERTS", "npm_config_cafile", "NPM_CONFIG_CAFILE"),
 )
+"""Always set, because a machine without further settings needs them."""
+TOOL_CA_VARIABLES: Final = (
+    *("AWS_CA_BUNDLE", "BUNDLE_SSL_CA_CERT", "CARGO_HTTP_CAINFO", "CLOUDSDK_CORE_CUSTOM_CA_CERTS_FILE"),
+    *("CODEX_CA_CERTIFICATE", "COMPOSER_CAFILE", "CONDA_SSL_VERIFY", "DENO_CERT", "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"),
+    *("HEX_CACERTS_PATH", "HTTPLIB2_CA_CERTS", "HTTPS_CA_FILE", "JULIA_SSL_CA_ROOTS_PATH", "MAMBA_SSL_VERIFY"),
+    *("NIX_SSL_CERT_FILE", "PERL_LWP_SSL_CA_FILE", "PIP_CERT", "PNPM_CONFIG_CAFILE", "POETRY_CERTIFICATES_*_CERT"),
+    *("YARN_CAFILE", "YARN_CA_FILE_PATH", "YARN_HTTPS_CA_FILE_PATH"),
+)
+"""An inherited one overrides `BUNDLE_VARIABLES` for its tool.
+
+A pattern such as `*_CA_FILE` would also match the CAs with which a program verifies its own clients.
+"""
 PEM_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----", re.ASCII)
 
 
@@ -54,6 +67,13 @@ class Manifest:
         """
         suffix = re.sub(r":[0-9]+\Z", "", entry.lower()).strip("*.")
         return any(authority.host.endswith(suffix) for authority in self.authorities)
+
+
+def is_tool_ca_variable(name: str) -> bool:
+    """Return whether a variable selects the CAs of one tool. Yarn and pnpm ignore its case."""
+    name = name.upper()
+    is_client_certificate = name.endswith("_CLIENT_CERT")  # Poetry's pattern matches it too
+    return not is_client_certificate and any(fnmatchcase(name, pattern) for pattern in TOOL_CA_VARIABLES)
 
 
 @dataclass(frozen=True, slots=True)

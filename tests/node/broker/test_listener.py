@@ -13,6 +13,7 @@ from support.harness.polling import wait_until
 from strongroom_node.broker import interceptor, limits, listener, server_api
 from strongroom_node.broker.caller import Caller
 from strongroom_node.broker.errors import Cause
+from strongroom_node.broker.manifest import BUNDLE_VARIABLES, TOOL_CA_VARIABLES
 
 MANUAL = Path(__file__).parents[3] / "docs/operations/broker.md"
 
@@ -192,3 +193,8 @@ def test_manual_lists_every_error_and_limit():
 def test_manual_lists_a_common_client_that_does_not_work_by_default(client):
     section = MANUAL.read_text().partition("### Clients\n")[2].partition("\n#")[0]
     assert f"\n| {client}" in section
+
+
+def test_manual_lists_every_ca_variable():
+    text = MANUAL.read_text()
+    assert [name for name in (*BUNDLE_VARIABLES, *TOOL_CA_VARIABLES) if f"`{name}`" not in text] == []

@@ -51,6 +51,28 @@ async def test_bundle_has_each_trusted_root_once_and_nothing_else_of_their_files
     assert broker.ca_pem.count("BEGIN") == 3
 
 
+@pytest.mark.parametrize("mode", ["local", "remote"])
+async def test_inherited_ca_variable_of_a_tool_keeps_its_cas_and_gains_the_brokers(bench, tmp_path, monkeypatch, mode):
+    company, company_file = create_ca(tmp_path, "company")
+    (tmp_path / "hashed").mkdir()
+    (tmp_path / "hashed/0123abcd.0").symlink_to(company_file)
+    names = ("CARGO_HTTP_CAINFO", "AWS_CA_BUNDLE", "yarn_cafile", "POETRY_CERTIFICATES_SHOP_CERT", "CONDA_SSL_VERIFY")
+    inherited = dict.fromkeys(names, company_file) | {"PIP_CERT": tmp_path / "hashed"}
+    for name, path in inherited.items():
+        monkeypatch.setenv(name, str(path))
+    broker = await bench.start_broker(mode)
+    broker_ca = broker.ca_pem.removeprefix(bench.ca.pem)
+    assert {Path(broker.variables[name]).read_text() for name in inherited} == {company.pem + broker_ca}
+
+
+async def test_variable_that_selects_no_cas_of_servers_is_not_replaced(bench, monkeypatch):
+    inherited = dict.fromkeys(("POETRY_CERTIFICATES_SHOP_CLIENT_CERT", "CLIENT_CA_FILE"), str(bench.ca_file))
+    inherited |= {"CONDA_SSL_VERIFY": "true", "PIP_CERT": ""}
+    for name, value in inherited.items():
+        monkeypatch.setenv(name, value)
+    assert not inherited.keys() & (await bench.start_local()).variables.keys()
+
+
 async def test_service_on_localhost_is_not_exempt_from_the_proxy(bench):
     broker = await bench.start_local(bench.service(authority="localhost:1"))
     assert broker.variables["no_proxy"] == "127.0.0.1,::1"

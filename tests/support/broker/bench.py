@@ -5,6 +5,7 @@ import base64
 import gc
 import io
 import json
+import os
 import socket
 import ssl
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -25,6 +26,7 @@ from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import load_plan
 from strongroom_node.agent.service import Agent
 from strongroom_node.broker.local import open_broker
+from strongroom_node.broker.manifest import is_tool_ca_variable
 from strongroom_node.cli.launcher.supervisor import _FixedToken
 from strongroom_node.cli.secret_files.reserved_names import find_effect
 from strongroom_node.telemetry.log import LogSettings, ServerLog
@@ -281,6 +283,8 @@ async def running_bench(directory: Path, monkeypatch):
     for name in ("https_proxy", "http_proxy", "all_proxy", "no_proxy"):
         monkeypatch.delenv(name, raising=False)
         monkeypatch.delenv(name.upper(), raising=False)
+    for name in list(filter(is_tool_ca_variable, os.environ)):
+        monkeypatch.delenv(name)
     loop_errors = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: loop_errors.append(context))
     async with AsyncExitStack() as stack:
