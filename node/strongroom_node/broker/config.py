@@ -1,7 +1,7 @@
 """The `broker` block. An unknown, repeated or empty setting is an error, because ignoring it could widen access."""
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -118,6 +118,16 @@ def decode_shared_config(block: hcl.Block) -> SharedBrokerConfig:
         tls_cert_file=tls_cert_file,
         tls_key_file=tls_key_file,
     )
+
+
+def list_service_warnings(services: Sequence[Service]) -> list[str]:
+    """Warn of each `host` that looks like an API's base URL. It stays exact, because it may be meant to limit access."""
+    return [
+        f'the host of the service "{service.name}" ends with "/", so it matches only that exact path; add a final * '
+        "to match the paths below it"
+        for service in services
+        if not service.pattern.is_prefix and service.pattern.path.endswith("/")
+    ]
 
 
 def _list_blocks(parent: hcl.ObjectValue, name: str, label_count: int) -> list[hcl.Block]:
