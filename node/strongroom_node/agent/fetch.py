@@ -160,6 +160,8 @@ class Fetcher:
         from strongroom_node.agent import keystores  # noqa: PLC0415 - most agents never need it
 
         options = keystores.parse_options(request)  # first, or each retry would issue a certificate
+        for warning in options.warnings:
+            _log.warning("keystore may be unreadable", reason=warning)
         bundle = await self._request_pem(request, token)
         return await asyncio.to_thread(keystores.add_keystore, bundle, options, self._runtime.clock.time())
 

@@ -160,3 +160,9 @@ def test_template_with_a_keystore_does_not_share_its_private_key(field):
         f'{{{{ with pkiCert "pki/issue/web" }}}}{{{{ .Keystore }}}}{{{{ .{field} }}}}{{{{ end }}}}'
     )
     assert template.list_certificate_fields() == {"Cert", "Key"}
+
+
+async def test_pkcs12_password_that_java_rejects_causes_a_warning(agent, log):
+    await agent.start(password="MARKEDä")
+    assert ("Java 21 and earlier" in log.getvalue()) == (agent.format == "pkcs12_bundle")
+    assert "MARKED" not in log.getvalue()

@@ -30,7 +30,7 @@ CSR_FIELDS: Final[dict[str, Field]] = {
 }
 _KEYSTORE_FIELDS: Final[dict[str, Field]] = {
     "pkcs12_password": Text(
-        "Password of a pkcs12_bundle; `changeit` if omitted. Java 17 accepts only printable ASCII.",
+        "Password of a pkcs12_bundle; `changeit` if omitted. Java 21 and earlier accept only printable ASCII.",
         secret=True,
         ignores_null=True,
         label="PKCS #12 password",
@@ -78,6 +78,11 @@ def parse_format(request: Request) -> tuple[str, "KeystoreOptions | None"]:
         return "pem", keystores.parse_keystore_options(fields)
     except keystores.KeystoreInvalid as error:
         raise BadRequest(str(error)) from None
+
+
+def list_keystore_warnings(options: "KeystoreOptions | None") -> tuple[str, ...]:
+    """Return the warnings about the options that `parse_format` has returned."""
+    return () if options is None else options.warnings
 
 
 async def convert_to_keystore(

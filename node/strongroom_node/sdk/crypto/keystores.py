@@ -32,6 +32,10 @@ TEXT_LENGTH_MAX: Final = 255
 
 _ENCODERS: Final = ("modern2023", "modern2026")
 _DEFAULT_ALIAS: Final = "1"
+_PASSWORD_WARNING: Final = (
+    '"pkcs12_password" is not printable ASCII, so Java 21 and earlier will report it as incorrect; '
+    "for Java, choose another password or jks_bundle"
+)
 
 _PBMAC1: Final = x509.ObjectIdentifier("1.2.840.113549.1.5.14")
 _PBKDF2: Final = x509.ObjectIdentifier("1.2.840.113549.1.5.12")
@@ -58,6 +62,12 @@ class KeystoreOptions:
     password: str = field(repr=False)
     encoder: str = _ENCODERS[0]
     alias: str = _DEFAULT_ALIAS
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings about options that are valid, but that Java cannot use."""
+        is_printable_ascii = self.password.isascii() and self.password.isprintable()
+        return () if self.is_jks or is_printable_ascii else (_PASSWORD_WARNING,)
 
 
 def parse_keystore_options(fields: Mapping[str, str]) -> KeystoreOptions:

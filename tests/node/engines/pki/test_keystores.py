@@ -112,6 +112,20 @@ async def test_keystore_opens_only_with_its_password(mount, output_format, passw
         await request_keystore(mount, "issue/r", output_format, **fields)
 
 
+@pytest.mark.parametrize("path", ["issue/r", "sign/r", "root/sign-intermediate", "root/generate/internal"])
+async def test_only_a_pkcs12_password_that_java_rejects_causes_a_warning(mount, path):
+    for output_format, password, count in (
+        ("pkcs12_bundle", "MARKEDä", 1),
+        ("pkcs12_bundle", "MARKED\t", 1),
+        ("pkcs12_bundle", "MARKED ~", 0),
+        ("jks_bundle", "MARKEDä", 0),
+    ):
+        fields = {**REQUEST, "format": output_format, PASSWORD_FIELDS[output_format]: password}
+        warnings = " ".join((await mount.request("update", path, fields)).warnings)
+        assert warnings.count("Java 21 and earlier") == count
+        assert "MARKED" not in warnings
+
+
 @each_format
 async def test_null_options_mean_the_defaults(mount, output_format):
     fields = dict.fromkeys([*PASSWORD_FIELDS.values(), "pkcs12_encoder", "jks_private_key_alias"])

@@ -21,6 +21,7 @@ from strongroom_node.engines.pki.formats import (
     build_certificate_data,
     convert_to_keystore,
     format_certificates,
+    list_keystore_warnings,
     parse_format,
 )
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
@@ -113,6 +114,7 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         f"{', '.join(ignored_fields)} had no effect, because use_csr_values is set": bool(ignored_fields),
     }
     applicable_warnings = [text for text, applies in warnings.items() if applies]
+    applicable_warnings += list_keystore_warnings(keystore_options)
     return Response(data=data, warnings=[*applicable_warnings, *list_ca_warnings(request, role, approved)])
 
 

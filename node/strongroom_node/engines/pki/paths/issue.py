@@ -22,6 +22,7 @@ from strongroom_node.engines.pki.formats import (
     build_certificate_data,
     convert_to_keystore,
     format_certificates,
+    list_keystore_warnings,
     parse_format,
 )
 from strongroom_node.engines.pki.issuance import (
@@ -231,7 +232,7 @@ async def _issue_certificate(
         if intent is None
         else intent.issue_lease(data, store_certificate)
     )
-    response.warnings += decision.warnings
+    response.warnings += (*decision.warnings, *list_keystore_warnings(keystore_options))
     return response
 
 

@@ -24,6 +24,7 @@ from strongroom_node.engines.pki.formats import (
     build_certificate_data,
     check_csr_format,
     convert_to_keystore,
+    list_keystore_warnings,
     parse_format,
     strip_pem_armor,
 )
@@ -137,7 +138,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     warnings = await publish_missing_crls(engine, key_id)
     data |= {"issuer_id": issuer_id, "issuer_name": issuer_name, "key_id": key_id, "key_name": key_name}
     warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request, key)]
-    response = Response(data=data, warnings=warnings)
+    response = Response(data=data, warnings=[*warnings, *list_keystore_warnings(keystore_options)])
     _add_root_warnings(response, template, urls)
     return response
 
