@@ -109,7 +109,7 @@ def test_local_server_leaves_the_stored_token_and_forgets_its_data(tmp_path):
 
 @pytest.mark.slow
 def test_rotated_key_replaces_only_its_own_value(tmp_path):
-    (tmp_path / "new-key").write_text("new")
+    (tmp_path / "new-key").write_text("new\n")
     store = Step("strongroom kv put secret/shop/stripe account=shop key=old\n")
     check = Step(
         """
