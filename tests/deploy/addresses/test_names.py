@@ -5,15 +5,17 @@ The nodes are fakes that pass every health check. `test_moves.py` has real ones.
 
 import http.client
 import os
+import re
 import signal
 import socket
 import socketserver
 import ssl
 import threading
 from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import product
 
 import pytest
-from support.harness.clusters.balancers import SERVER_NAMES, running_haproxy, running_nginx
+from support.harness.clusters.balancers import HAPROXY_CONFIGURATION, SERVER_NAMES, running_haproxy, running_nginx
 from support.harness.clusters.cluster import get_root_ca
 from support.harness.polling import wait_for
 from support.servers.debian import PROJECT
@@ -52,8 +54,8 @@ class HealthyNode(socketserver.BaseRequestHandler):
 
 
 @contextmanager
-def running_node(address):
-    with socketserver.ThreadingTCPServer((address, 8200), HealthyNode) as server:
+def running_node(address, port=8200):
+    with socketserver.ThreadingTCPServer((address, port), HealthyNode) as server:
         server.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         get_root_ca().issue_cert(address).configure_cert(server.context)
         threading.Thread(target=server.serve_forever, args=(0.05,)).start()
@@ -97,6 +99,26 @@ def test_haproxy_follows_new_and_swapped_addresses(name_server, start_node, star
     haproxy.wait_for_addresses([first, second, third])
     for addresses in ([second, second, third], [second, first, third], [first, third, second]):
         haproxy.wait_for_addresses(publish(name_server, addresses))
+
+
+def test_haproxy_follows_nodes_that_share_a_name(tmp_path, name_server):
+    ports = (8200, 8210, 8220)
+    old_address = allocate_loopback_address()
+    new_address = allocate_loopback_address()
+    name_server.records[NAMES[0]] = [old_address]
+    with ExitStack() as stack:
+        for address, port in product((old_address, new_address), ports):
+            stack.enter_context(running_node(address, port))
+        endpoints = [f"{NAMES[0]}:{port}" for port in ports]
+        haproxy = stack.enter_context(running_haproxy(tmp_path, endpoints, prefix=name_server.prefix))
+        name_server.records[NAMES[0]] = [new_address]  # only HAProxy's own lookup can find it
+        haproxy.wait_for_addresses([new_address] * len(ports))
+        assert "maintenance" not in haproxy.log.read_text()
+
+
+def test_upgrade_step_has_the_resolver_line_of_the_supplied_file():
+    (line,) = re.findall(r"default-server resolvers .*\n", HAPROXY_CONFIGURATION.read_text())
+    assert line in (PROJECT / "release-notes/0.9.0.md").read_text()
 
 
 @pytest.mark.parametrize("failure", FAILURES)

@@ -148,7 +148,8 @@ def test_proxy_protocol_is_off_at_both_ends_without_a_balancer_source(generate):
 )
 def test_haproxy_prefers_the_address_family_of_the_balancer_sources(generate, arguments, family):
     generate(*arguments.split())
-    assert f"default-server resolvers dns resolve-prefer {family}\n" in (OUT / "haproxy.cfg").read_text()
+    line = f"default-server resolvers dns resolve-prefer {family} resolve-opts allow-dup-ip\n"
+    assert line in (OUT / "haproxy.cfg").read_text()
 
 
 def test_haproxy_uses_no_name_server_if_all_hosts_are_addresses(generate):
