@@ -1,4 +1,4 @@
-"""What the credential broker adds to a request, a connection, an event and a download, beside mitmproxy.
+"""What the credential broker adds to a GET, a POST, a connection, an event and a download, beside mitmproxy.
 
 It installs mitmproxy below `.cache`, and then measures in a network namespace that has only loopback.
 """
@@ -45,15 +45,23 @@ def responseheaders(flow):
     flow.response.stream = True
 """
 REQUESTS, CONNECTIONS, EVENTS, DOWNLOAD_MEBIBYTES = 200, 40, 100, 128
+REQUESTS_WITH_BODY = 40
+BODY = b"x" * (16 * 1024)
+"""About the size of a short conversation with a language model."""
 EVENT_INTERVAL_SECONDS = 0.005
 MEBIBYTE = 1 << 20
 TARGETS = {
     "Added per request": {"local": 1.2, "shared": 2.5},
+    "Added per request with a body": {"local": 0.0, "shared": 0.0},
     "Added per new connection": {"local": 0.5, "shared": 0.5},
     "Added per event": {"local": 1.5, "shared": 1.5},
     "Download": {"local": 1 / 0.9, "shared": 1 / 0.9},
 }
-"""The most time that each broker may take, relative to mitmproxy. A download must reach 0.9 of its throughput."""
+"""The most time that each broker may take, relative to mitmproxy. A download must reach 0.9 of its throughput.
+
+A request with a body has no target. Unlike mitmproxy, a broker then closes its connection to the API, so that each one
+costs a TLS handshake.
+"""
 
 
 class Upstream(BaseHTTPRequestHandler):
@@ -76,6 +84,10 @@ class Upstream(BaseHTTPRequestHandler):
                 self.wfile.write(self.block)
         else:
             self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1024\r\n\r\n" + self.block[:1024])
+
+    def do_POST(self) -> None:
+        assert self.rfile.read(int(self.headers["Content-Length"])) == BODY
+        self.do_GET()
 
     def handle(self) -> None:
         with suppress(OSError):  # the proxies abort their idle connections
@@ -107,8 +119,11 @@ class Route:
             connection.set_tunnel("localhost", self.port, headers)
         return connection
 
-    def get(self, connection: http.client.HTTPSConnection, path: str) -> http.client.HTTPResponse:
-        connection.request("GET", path, headers={"Authorization": f"Bearer {'placeholder' if self.proxy_url else KEY}"})
+    def request(
+        self, connection: http.client.HTTPSConnection, path: str, body: bytes | None = None
+    ) -> http.client.HTTPResponse:
+        headers = {"Authorization": f"Bearer {'placeholder' if self.proxy_url else KEY}"}
+        connection.request("GET" if body is None else "POST", path, body, headers)
         response = connection.getresponse()
         assert response.status == 200, response.read()
         return response
@@ -128,20 +143,22 @@ def measure_round(route: Route) -> dict[str, float]:
 
     def request_on_new_connection() -> None:
         with closing(route.connect()) as connection:
-            route.get(connection, "/").read()
+            route.request(connection, "/").read()
 
     def download() -> None:
-        response = route.get(connection, "/large")
+        response = route.request(connection, "/large")
         assert sum(map(len, iter(lambda: response.read(MEBIBYTE), b""))) == DOWNLOAD_MEBIBYTES * MEBIBYTE
 
     with closing(route.connect()) as connection:
-        request_ms = time_median_ms(lambda: route.get(connection, "/").read(), REQUESTS)
+        request_ms = time_median_ms(lambda: route.request(connection, "/").read(), REQUESTS)
         event_ms = statistics.median(
-            (time.monotonic_ns() - int(line)) / 1e6 for line in route.get(connection, "/events")
+            (time.monotonic_ns() - int(line)) / 1e6 for line in route.request(connection, "/events")
         )
+        body_request_ms = time_median_ms(lambda: route.request(connection, "/", BODY).read(), REQUESTS_WITH_BODY)
+        route.request(connection, "/").read()  # the download should not pay for a new connection to the upstream
         download_ms = time_median_ms(download, 1)
     connection_ms = time_median_ms(request_on_new_connection, CONNECTIONS) - request_ms
-    return dict(zip(TARGETS, (request_ms, connection_ms, event_ms, download_ms), strict=True))
+    return dict(zip(TARGETS, (request_ms, body_request_ms, connection_ms, event_ms, download_ms), strict=True))
 
 
 def install_mitmproxy() -> None:
@@ -176,7 +193,7 @@ def start_brokers(directory: Path, roots: Path, port: int, stack: ExitStack) -> 
     app.write("sys/mounts/secret", type="kv-v2")
     app.write("sys/audit/file", type="file", options={"file_path": f"{directory}/audit/audit.log"})
     app.put("key", KEY)
-    app.write("sys/policies/acl/caller", policy='path "broker/api" { capabilities = ["read"] }')
+    app.write("sys/policies/acl/caller", policy='path "broker/api" { capabilities = ["read", "update"] }')
     reader_token, caller_token = (
         app.root.call("PUT", "auth/token/create", {"policies": [name]}).json()["auth"]["client_token"]
         for name in (app.name, "caller")
@@ -253,8 +270,9 @@ def main(arguments: list[str]) -> int:
     method = (
         f"One client on loopback, beside mitmproxy {MITMPROXY_VERSION}, which streams and adds a fixed header. The "
         "brokers use one Raft node with a file audit device. Neither that node nor the shared broker's listener has "
-        f"TLS. A response has 1 KiB, and a download {DOWNLOAD_MEBIBYTES} MiB. Times are added to those without a "
-        f"proxy, and that of a connection excludes its request. Medians of {options.rounds} alternating rounds."
+        f"TLS. A request's body has {len(BODY) // 1024} KiB, a response 1 KiB, and a download {DOWNLOAD_MEBIBYTES} MiB. "
+        "Times are added to those without a proxy, and that of a connection excludes its request. "
+        f"Medians of {options.rounds} alternating rounds."
     )
     return report_figures(
         "broker", "Credential broker", method, machine, compute_figures(rounds), write=not options.no_write
