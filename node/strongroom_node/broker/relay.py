@@ -120,5 +120,7 @@ class _Exchange:
             raise RelayFailed(Cause.UPSTREAM_CLOSED, message) from error
 
 
-def _wrap_data(data: bytes) -> list[h11.Event]:
-    return [h11.Data(data=data)] if data else []  # h11 would send an empty chunk, which ends the body
+def _wrap_data(data: bytes | memoryview) -> list[h11.Event]:
+    if not data:  # h11 would send an empty chunk, which ends the body
+        return []
+    return [h11.Data(data=data)]  # type: ignore[arg-type]  # h11 accepts any buffer, but declares only bytes
