@@ -121,7 +121,7 @@ def decode_shared_config(block: hcl.Block) -> SharedBrokerConfig:
 
 
 def list_service_warnings(services: Sequence[Service]) -> list[str]:
-    """Warn of each `host` that looks like an API's base URL. It stays exact, because it may be meant to limit access."""
+    """Warn of each `host` that looks like an API's base URL. It stays exact, because that may be intended."""
     return [
         f'the host of the service "{service.name}" ends with "/", so it matches only that exact path; add a final * '
         "to match the paths below it"

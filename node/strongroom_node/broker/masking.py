@@ -1,9 +1,9 @@
-"""Overwrite secrets in a stream with asterisks, also where they are JSON-escaped or URL-encoded. No I/O.
+r"""Overwrite secrets in a stream with asterisks, also where they are JSON-escaped or URL-encoded. No I/O.
 
 The output has the length of the input, so `Content-Length` stays right. It does not depend on how the stream is split.
 A secret is UTF-8 without a line end.
 
-Encoders disagree on what to escape: PHP's JSON has `\\/`, .NET's has `\\u002B`, and Python's `quote` leaves a slash. So
+Encoders disagree on what to escape: PHP's JSON has `\/`, .NET's has `\u002B`, and Python's `quote` leaves a slash. So
 a pattern accepts every spelling of each character but letters and digits. It is slower than `bytes.find`, and is used
 only on data that has the secret's longest run of letters and digits.
 """
