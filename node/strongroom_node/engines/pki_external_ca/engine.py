@@ -119,9 +119,7 @@ class ExternalCAEngine(WebEngine):
         )
         try:
             is_accepted = await client.find_account() is not None
-        except ACMERejected as error:  # Let's Encrypt rejects a key of an unsupported type before it looks it up
-            if not error.code:
-                raise
+        except ACMERejected:  # Let's Encrypt rejects a key of an unsupported type before it looks it up
             is_accepted = False
         if is_accepted:
             await self.adopt_key(name, staged.key)

@@ -38,6 +38,8 @@ RESPONSE_BYTES_MAX: Final = 128 << 10
 """Limit on a response. The largest is a chain whose certificate has 100 long names: about 40 KiB."""
 FINALIZE_TIMEOUT_SECONDS: Final = 60.0
 """A CA may sign and log the certificate before it responds."""
+POLL_DELAY_SECONDS_MAX: Final = 60.0
+"""Limit on `Retry-After` in a successful response. ZeroSSL sends a day, and then finishes within minutes."""
 
 _NONCES_MAX: Final = 16
 _NONCE: Final = re.compile(r"[A-Za-z0-9_=-]{1,512}")
@@ -152,7 +154,11 @@ class ACMEClient:
 
     async def start_validation(self, challenge_url: str) -> None:
         """Tell the CA that a pending challenge is fulfilled. A failed validation counts against its rate limits."""
-        await self._post(challenge_url, {}, "validate a challenge")
+        try:
+            await self._post(challenge_url, {}, "validate a challenge")
+        except ACMERejected as error:
+            if error.code != "conflict":  # Let's Encrypt is already validating it, and still reports it as pending
+                raise
 
     async def finalize_order(self, finalize_url: str, csr: bytes) -> Polled[ACMEOrder]:
         """Send the CSR, in DER, of an order that is ready."""
@@ -196,7 +202,7 @@ class ACMEClient:
         timeout_seconds: float = web.RESPONSE_TIMEOUT_SECONDS,
     ) -> Polled[T]:
         response = await self._post(url, payload, action, timeout_seconds=timeout_seconds)
-        return Polled(_decode(response, kind, action), read_retry_after(response.headers))
+        return Polled(_decode(response, kind, action), min(read_retry_after(response.headers), POLL_DELAY_SECONDS_MAX))
 
     async def _post(
         self,

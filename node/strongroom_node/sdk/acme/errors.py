@@ -95,7 +95,9 @@ def build_error(response: WebResponse, action: str) -> ACMEError:
             f"the CA's rate limit forbids us to {action}: {reason}", read_retry_after(response.headers)
         )
     # Only ACME's own errors are definite. Any other may be a proxy's, or a maintenance page.
-    is_definite = problem.type.startswith(_TYPE_PREFIX) or response.status == HTTPStatus.NOT_FOUND
-    if is_outage_status(response.status) or problem.code == "badNonce" or not is_definite:
+    is_definite = problem.type.startswith(_TYPE_PREFIX) and problem.code != "badNonce"
+    # Let's Encrypt reads from replicas, which may lack an order or a certificate that it has just created.
+    may_lag = response.status == HTTPStatus.NOT_FOUND and problem.code != "accountDoesNotExist"
+    if is_outage_status(response.status) or may_lag or not is_definite:
         return ACMEUnavailable(f"the CA failed to {action}: {reason}", read_retry_after(response.headers))
     return ACMERejected(f"the CA rejected the request to {action}: {reason}", problem.code)

@@ -76,11 +76,11 @@ async def test_failing_validations_back_off_to_once_a_day_and_end(mount, order_i
     ("step", "fault", "delay_min"),
     [
         ("certificate", respond(200, b"<html>"), 34 * HOUR),
-        ("certificate", respond(404), 34 * HOUR),
+        ("certificate", build_problem(403, "unauthorized"), 34 * HOUR),
         ("certificate", respond(503), 34 * HOUR),
         ("new-order", build_problem(429, "rateLimited", Retry_After=str(3 * DAY)), 3 * DAY),
     ],
-    ids=["unusable", "missing", "unavailable", "limited"],
+    ids=["unusable", "rejected", "unavailable", "limited"],
 )
 @pytest.mark.integration
 async def test_renewal_waits_after_a_lost_certificate_or_a_rate_limit(mount, order_id, step, fault, delay_min):

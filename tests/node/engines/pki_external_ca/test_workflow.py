@@ -118,12 +118,43 @@ async def test_retry_after_is_honored_also_when_the_role_changes(mount):
 
 
 async def test_polling_waits_for_a_slow_ca(mount):
-    pending, processing = respond(200, {"status": "pending"}, Retry_After="100"), respond(200, {"status": "processing"})
+    pending, processing = respond(200, {"status": "pending"}, Retry_After="50"), respond(200, {"status": "processing"})
     mount.ca.faults["order"] = [None, pending, None, processing, edit_response(status="ready"), processing]
-    status = await mount.order(seconds=100)
+    status = await mount.order(seconds=50)
     assert status["order_status"] == "processing-challenge"
     assert (await rerun(mount, status, 30))["order_status"] == "completed"
     assert mount.ca.requests.count("finalize") == 1
+
+
+async def test_repeated_request_for_a_running_validation_does_not_end_the_order(mount):
+    mount.ca.validation_seconds = 5
+    mount.ca.faults["challenge"] = [None, respond(503)]
+    assert (await mount.order(NAME, ZONE))["order_status"] == "completed"
+    assert mount.ca.requests.count("challenge") == 4
+
+
+async def test_two_roles_that_order_the_same_name_share_its_running_validation(mount):
+    mount.ca.validation_seconds = 5
+    await mount.call("update", "role/other", **ROLE_FIELDS)
+    statuses = [await mount.order(role=role, seconds=1) for role in ("web", "other")]
+    assert [(await rerun(mount, status, 30))["order_status"] for status in statuses] == ["completed"] * 2
+
+
+async def test_404_of_a_lagging_replica_is_retried_in_every_step(mount):
+    mount.ca.lagging_steps = {"order", "authorization", "challenge", "finalize", "certificate"}
+    assert (await mount.order())["order_status"] == "completed"
+    assert (mount.ca.lagging_steps, len(mount.ca.certificates)) == (set(), 1)
+
+
+async def test_pending_order_is_polled_after_a_minute_although_the_ca_suggests_a_day(mount):
+    mount.ca.validation_seconds = 30
+    mount.ca.pending_retry_after = str(DAY)
+    assert (await mount.order(seconds=90))["order_status"] == "completed"
+
+
+async def test_secondary_with_a_private_view_is_queried_with_the_key(mount):
+    mount.zone.has_private_view = True
+    assert (await mount.order())["order_status"] == "completed"
 
 
 @pytest.mark.integration

@@ -69,8 +69,10 @@ async def test_rejected_nonce_is_retried_up_to_a_limit(ca, client):
         (respond(201, b" " * 200_000), ACMEUnavailable, 0),
         (DISCONNECT, ACMEUnavailable, 0),
         (build_problem(400, "rejectedIdentifier"), ACMERejected, 0),
+        (build_problem(404, "malformed"), ACMEUnavailable, 0),
+        (build_problem(404, "accountDoesNotExist"), ACMERejected, 0),
     ],
-    ids=range(14),
+    ids=range(16),
 )
 async def test_failed_order_is_classified_and_not_repeated(ca, client, response, error_type, seconds):
     ca.faults["new-order"] = [response]

@@ -159,11 +159,32 @@ async def test_retry_after_is_honored_across_restarts(node, ca, step):
 
 
 async def test_retry_after_of_a_poll_is_honored(node, ca):
-    ca.faults["finalize"] = [lambda _: respond(200, {"status": "processing"}, Retry_After="100")]
-    await node.check(4, seconds=30, is_crashing=True)
+    ca.faults["finalize"] = [lambda _: respond(200, {"status": "processing"}, Retry_After="50")]
+    await node.check(4, seconds=15, is_crashing=True)
     assert node.certificate is None
-    await node.check(2, seconds=30)
+    await node.check(2, seconds=15)
     assert node.certificate is not None
+
+
+async def test_validation_is_polled_after_a_minute_although_the_ca_suggests_a_day(node, ca):
+    ca.validation_seconds = 30
+    ca.pending_retry_after = str(DAY)
+    await node.check(3, seconds=60)
+    assert node.certificate is not None
+
+
+async def test_restart_during_a_validation_continues_the_order(node, ca):
+    ca.validation_seconds = 8
+    await node.check(4, is_crashing=True)
+    assert (ca.requests.count("challenge"), count_orders(ca)) == (2, 1)
+    assert node.certificate is not None
+
+
+@pytest.mark.parametrize("step", ["order", "authorization", "finalize", "certificate"])
+async def test_404_of_a_lagging_replica_keeps_the_order(node, ca, step):
+    ca.lagging_steps = {step}
+    await node.check(4)
+    assert ([node.certificate], ca.lagging_steps) == (ca.certificates, set())
 
 
 async def test_outage_is_retried_from_a_second_and_counts_no_attempt(node, ca):
@@ -289,7 +310,7 @@ async def test_delay_from_a_time_in_the_future_is_restarted(node, ca):
     assert count_orders(ca) == 2
 
 
-@pytest.mark.parametrize("fault", ["other key", "other name", "no certificate", "not found"])
+@pytest.mark.parametrize("fault", ["other key", "other name", "no certificate"])
 async def test_unusable_certificates_are_not_served_and_slow_down_the_orders(node, ca, fault):
     issue = ca.issue
     if fault == "other key":
@@ -297,7 +318,7 @@ async def test_unusable_certificates_are_not_served_and_slow_down_the_orders(nod
     elif fault == "other name":
         ca.issue = lambda key, _names, subject: issue(key, [OTHER_NAME], subject)
     else:
-        ca.faults["certificate"] = [respond(200, b"?") if fault == "no certificate" else respond(404)] * 2
+        ca.faults["certificate"] = [respond(200, b"?")] * 2
     await node.check(5, seconds=300, is_crashing=True)
     await node.check(2, seconds=32 * HOUR, is_crashing=True)
     assert (node.certificate, len(ca.certificates), count_orders(ca)) == (None, 2, 2)
@@ -307,7 +328,7 @@ async def test_unusable_certificates_are_not_served_and_slow_down_the_orders(nod
     ("step", "response", "message"),
     [
         ("finalize", build_problem(400, "badCSR"), "badCSR"),
-        ("order", respond(404), "status 404"),
+        ("order", build_problem(403, "unauthorized"), "unauthorized"),
         ("order", respond(200, {"status": "invalid", "error": {"detail": "CAA"}}), "the CA rejected the order: CAA"),
     ],
 )
@@ -326,7 +347,7 @@ async def test_order_that_fails_after_its_csr_has_used_up_no_certificate(node, c
     assert node.state.order_delay.seconds == 600
 
 
-@pytest.mark.parametrize("response", [respond(200, {"status": "processing"}), respond(500)])
+@pytest.mark.parametrize("response", [respond(200, {"status": "processing"}), respond(500), respond(404)])
 async def test_stalled_order_is_abandoned_after_a_day(node, ca, response):
     ca.faults["order"] = [response] * 3
     await node.check(2, seconds=0.9 * DAY)
@@ -402,6 +423,16 @@ async def test_nodes_that_get_the_same_order_each_obtain_their_own_certificate(m
         assert (len(ca.certificates), len(ca.accounts)) == (3, 1)
         assert count_orders(ca) > 3
         assert not list(tmp_path.rglob("acme-account.key"))
+
+
+async def test_nodes_that_start_together_share_a_running_validation(monkeypatch, tmp_path):
+    async with running_acme_nodes(monkeypatch, tmp_path, 2) as nodes:
+        nodes[0].ca.validation_seconds = 5
+        share_account_key(tmp_path, *nodes)
+        for _ in range(8):
+            for node in nodes:
+                await node.check(seconds=4)
+        assert all(node.certificate for node in nodes)
 
 
 async def test_orders_that_other_nodes_complete_are_repeated_only_up_to_a_limit(node, ca):

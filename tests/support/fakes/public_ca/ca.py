@@ -56,6 +56,12 @@ class FakeCA(LoopbackServer):
         self.eab_keys: dict[str, bytes] = {}
         self.rejected_curves = set()
         """Let's Encrypt rejects P-521, even in a lookup."""
+        self.validation_seconds = 0
+        """How long a validation takes. Meanwhile the challenge stays pending, and a second request for it gets 409."""
+        self.pending_retry_after = ""
+        """Sent with a pending order or authorization. ZeroSSL sends 86400."""
+        self.lagging_steps: set[str] = set()
+        """The next request of each of these steps gets 404, as from a replica of Let's Encrypt's database."""
         self.faults: dict[str, list] = {}
         self.requests: list[str] = []
         """The first segment of each request's path."""
@@ -115,6 +121,10 @@ class FakeCA(LoopbackServer):
             payload = _verify(request.json, account["key"])[1]
         except (AssertionError, ValueError, TypeError, AttributeError, JoseError):
             return build_problem(400, "malformed", "JWS verification error")
+        if step in self.lagging_steps:
+            self.lagging_steps.remove(step)
+            return build_problem(404, "malformed", "not found")
+        await self._finish_validations()
         response = getattr(self, "_" + step.replace("-", "_"))(account, argument, payload)
         return await response if inspect.isawaitable(response) else response
 
@@ -182,7 +192,11 @@ class FakeCA(LoopbackServer):
         return document
 
     def _order(self, _account, order_id, _payload):
-        return respond(200, self._describe_order(order_id)) if order_id in self.orders else respond(404)
+        return self._respond_to_poll(self._describe_order(order_id)) if order_id in self.orders else respond(404)
+
+    def _respond_to_poll(self, document):
+        has_hint = self.pending_retry_after and document["status"] == "pending"
+        return respond(200, document, **({"Retry_After": self.pending_retry_after} if has_hint else {}))
 
     def _authorization(self, _account, authorization_id, _payload):
         authorization = self.authorizations[authorization_id]
@@ -199,17 +213,27 @@ class FakeCA(LoopbackServer):
         ]
         identifier = {"type": "dns", "value": name.removeprefix("*.")}
         document = {"status": status, "identifier": identifier, "wildcard": name.startswith("*.")}
-        return respond(200, document | {"challenges": challenges, "expires": "2040-01-01T00:00:00Z"})
+        return self._respond_to_poll(document | {"challenges": challenges, "expires": "2040-01-01T00:00:00Z"})
 
-    async def _challenge(self, account, argument, _payload):
+    async def _challenge(self, _account, argument, _payload):
         authorization_id, kind = argument.split("/")
         authorization = self.authorizations[authorization_id]
         if authorization["status"] == "pending":
-            name, token = authorization["name"].removeprefix("*."), authorization["token"]
-            result = self.validate(kind, name, token, f"{token}.{account['key'].thumbprint()}")
-            is_valid = await result if inspect.isawaitable(result) else result
-            authorization |= {"type": kind, "status": "valid" if is_valid else "invalid"}
+            if "type" in authorization:
+                return build_problem(409, "conflict", "Authorization is already being validated")
+            authorization |= {"type": kind, "due": self.now() + self.validation_seconds}
+            await self._finish_validations()
         return respond(200, {"type": kind, "status": "processing"})
+
+    async def _finish_validations(self):
+        for authorization in list(self.authorizations.values()):
+            if "due" in authorization and authorization["due"] <= self.now():
+                del authorization["due"]
+                name, token = authorization["name"].removeprefix("*."), authorization["token"]
+                key_authorization = f"{token}.{authorization['account']['key'].thumbprint()}"
+                result = self.validate(authorization["type"], name, token, key_authorization)
+                is_valid = await result if inspect.isawaitable(result) else result
+                authorization["status"] = "valid" if is_valid else "invalid"
 
     def _finalize(self, _account, order_id, payload):
         if self._describe_order(order_id)["status"] != "ready":

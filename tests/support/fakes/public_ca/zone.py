@@ -19,6 +19,15 @@ from support.servers.public_ca.zone import TSIG_KEY_NAME, TSIG_SECRET, ZONE
 
 from strongroom_node.engines.pki_external_ca.dns import rfc2136
 
+_KEY = dns.tsig.Key(TSIG_KEY_NAME, TSIG_SECRET)
+
+
+def _reject_key(wire, error):
+    response = dns.message.make_response(dns.message.from_wire(wire, question_only=True))
+    response.use_tsig(_KEY, tsig_error=error)
+    response.set_rcode(dns.rcode.NOTAUTH)
+    return response
+
 
 class FakeZone(LoopbackServer, asyncio.DatagramProtocol):
     """The primary listens on TCP, and the secondary on UDP at another address."""
@@ -29,6 +38,8 @@ class FakeZone(LoopbackServer, asyncio.DatagramProtocol):
         """The TXT values at the primary, by name."""
         self.secondary_values = self.values
         """Replace it to make the secondary lag."""
+        self.has_private_view = False
+        """Whether the secondary knows the key, and shows the values only to queries that it has signed."""
         self.secondary_rcode = dns.rcode.NOERROR
         self.is_authoritative = True
         self.update_rcode = dns.rcode.NOERROR
@@ -49,18 +60,22 @@ class FakeZone(LoopbackServer, asyncio.DatagramProtocol):
         self._transport = transport
 
     def datagram_received(self, data, address):
-        response = self._answer(dns.message.from_wire(data), self.secondary_values)
-        response.set_rcode(self.secondary_rcode)
+        try:
+            request = dns.message.from_wire(data, keyring=_KEY if self.has_private_view else None)
+        except dns.exception.DNSException:
+            response = _reject_key(data, dns.rcode.BADKEY)
+        else:
+            is_private = self.has_private_view and not request.had_tsig
+            response = self._answer(request, {} if is_private else self.secondary_values)
+            response.set_rcode(self.secondary_rcode)
         self._transport.sendto(response.to_wire(), address)
 
     async def _serve_connection(self, reader, writer):
         wire = await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
         try:
-            request = dns.message.from_wire(wire, keyring=dns.tsig.Key(TSIG_KEY_NAME, TSIG_SECRET))
+            request = dns.message.from_wire(wire, keyring=_KEY)
         except dns.exception.DNSException:
-            response = dns.message.make_response(dns.message.from_wire(wire, question_only=True))
-            response.use_tsig(dns.tsig.Key(TSIG_KEY_NAME, TSIG_SECRET), tsig_error=dns.rcode.BADSIG)
-            response.set_rcode(dns.rcode.NOTAUTH)
+            response = _reject_key(wire, dns.rcode.BADSIG)
         else:
             is_update = request.opcode() == dns.opcode.UPDATE
             response = self._update(request) if is_update else self._answer(request, self.values)

@@ -1,6 +1,6 @@
 """Dynamic DNS updates (RFC 2136) with TSIG (RFC 8945), as BIND, Knot and PowerDNS accept them.
 
-Queries to the primary are signed too, because a server with several views may select one by the key.
+Queries are signed too, because a server with several views may select one by the key.
 """
 
 import asyncio
@@ -104,9 +104,14 @@ class RFC2136Client:
         """Return whether all addresses of a server that respond have the value, or None if none responds."""
         if self._primary_address in addresses:
             return True
-        responses = await asyncio.gather(*(_query_secondary(address, record.name) for address in addresses))
+        responses = await asyncio.gather(*(self._query_secondary(address, record.name) for address in addresses))
         results = [_has_value(response, record) for response in responses if response is not None]
         return all(results) if results else None
+
+    async def _query_secondary(self, address: str, name: str) -> dns.message.Message | None:
+        """Query with the key, which may select the public view, and without it if the server does not accept it."""
+        response = None if self._key is None else await _query_txt(address, name, self._key)
+        return response or await _query_txt(address, name, None)
 
     async def _resolve_server(self, server: dns.name.Name, zone: dns.name.Name) -> list[str]:
         host = server.to_text(omit_final_dot=True)
@@ -182,15 +187,20 @@ async def _resolve_host(host: str) -> list[str]:
     return [str(entry[4][0]) for entry in entries]
 
 
-async def _query_secondary(address: str, name: str) -> dns.message.Message | None:
+async def _query_txt(address: str, name: str, key: dns.tsig.Key | None) -> dns.message.Message | None:
     """Return a server's response about a TXT record, or None if the CA's resolver would skip that server too."""
     query = dns.message.make_query(f"{name}.", RdataType.TXT, use_edns=0, flags=0)
+    if key is not None:
+        query.use_tsig(key)
     try:
         response, _ = await dns.asyncquery.udp_with_fallback(query, address, QUERY_TIMEOUT_SECONDS, DNS_PORT)
     except (OSError, EOFError, dns.exception.DNSException):
         return None
-    is_authoritative = response.flags & dns.flags.AA and response.rcode() in {dns.rcode.NOERROR, dns.rcode.NXDOMAIN}
-    return response if is_authoritative else None
+    return response if _is_authoritative(response) else None
+
+
+def _is_authoritative(response: dns.message.Message) -> bool:
+    return bool(response.flags & dns.flags.AA) and response.rcode() in {dns.rcode.NOERROR, dns.rcode.NXDOMAIN}
 
 
 def _list_records(response: dns.message.Message, name: dns.name.Name, record_type: RdataType) -> list[Any]:
