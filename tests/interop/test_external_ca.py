@@ -73,10 +73,12 @@ class Setup:
         self.ca = self.stack.enter_context(Pebble(self._pebble, self.folder, needs_eab=True, **options))
         self.relay = self.stack.enter_context(running_relay(self.ca.port))
 
-    def start_cluster(self, count=3, storage="raft"):
+    def start_cluster(self, count=3, storage="raft", prefix=()):
         stanza = self.stack.enter_context(running_storage(storage))
         self.cluster = Cluster(self.folder / "cluster", count, storage=stanza, tls="required")
         self.stack.callback(self.cluster.close)
+        for node in self.cluster:
+            node.prefix = prefix
         self.cluster.bootstrap()
 
     def request(self, method, path, body=None):
@@ -158,6 +160,18 @@ def test_wildcard_is_ordered_restored_and_revoked_in_a_namespace_through_a_stand
     assert not any(
         secret in node.log for node in setup.cluster for secret in (zone.TSIG_SECRET, EAB_MAC_KEY, "PRIVATE")
     )
+
+
+def test_delegated_challenge_is_written_at_its_target(setup):
+    resolv_conf = setup.folder / "resolv.conf"
+    resolv_conf.write_text(f"nameserver {zone.SECONDARY}\n")
+    script = 'mount --bind "$0" /etc/resolv.conf && exec "$@"'
+    setup.start_ca()
+    setup.start_cluster(1, prefix=("unshare", "--mount", "sh", "-c", script, str(resolv_conf)))
+    setup.configure()
+    setup.call("POST", "role/web", allowed_domains=zone.DELEGATING_ZONE)
+    setup.wait_for_certificate(setup.order(f"www.{zone.DELEGATING_ZONE}"))
+    wait_for(lambda: not zone.query_zone(zone.DELEGATION_TARGET))
 
 
 def test_leader_that_is_killed_after_ordering_validation_or_issuance_leaves_one_certificate(setup):

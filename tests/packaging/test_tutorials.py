@@ -98,6 +98,7 @@ def test_public_certificates_tutorial_runs_as_printed(tmp_path, pebble):
     environment = build_environment("openssl", "curl", "cmp", debian="knot")
     environment["PATH"] += os.pathsep + str(pebble.program.parent)
     run_steps(read_steps(TUTORIALS / "public-certificates.md"), tmp_path, environment)
+    assert "ends with a newline" not in (tmp_path / "transcript.log").read_text()
 
 
 def test_takeover_tutorial_runs_as_printed(tmp_path):

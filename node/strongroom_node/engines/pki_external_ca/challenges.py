@@ -1,6 +1,6 @@
 """Decide who fulfills the challenges of an order, and with which values. No I/O."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from strongroom_node.engines.pki_external_ca.records import DNS_01, Authorization, Challenge, Order, Role, TXTRecord
 from strongroom_node.sdk.acme.errors import ACMEError
@@ -34,18 +34,26 @@ def plan_authorization(
     )
 
 
-def add_txt_records(records: Iterable[TXTRecord], authorizations: Iterable[Authorization]) -> tuple[TXTRecord, ...]:
-    """Add the values that providers must write. Those of an earlier submission stay. Raises ACMEError."""
-    records_by_value = {record.value: record for record in records}
+def add_txt_records(
+    records: Iterable[TXTRecord], authorizations: Iterable[Authorization], targets: Mapping[str, str]
+) -> tuple[TXTRecord, ...]:
+    """Add the values that providers must write. Those of an earlier submission stay. Raises ACMEError.
+
+    `targets` has the end of each identifier's CNAME chain, or "".
+    """
+    unique_records = {(record.name, record.value): record for record in records}
     for authorization in authorizations:
         if authorization.provider and (challenge := authorization.find_challenge(DNS_01)) is not None:
             record = TXTRecord(
-                provider=authorization.provider, identifier=authorization.identifier, value=challenge.response
+                provider=authorization.provider,
+                identifier=authorization.identifier,
+                value=challenge.response,
+                target=targets[authorization.identifier],
             )
             if len(record.name) > HOST_CHARACTERS_MAX:
                 raise ACMEError(f"the name of the TXT record for {record.identifier} would be too long for DNS")
-            records_by_value.setdefault(record.value, record)
-    return tuple(records_by_value.values())
+            unique_records.setdefault((record.name, record.value), record)
+    return tuple(unique_records.values())
 
 
 def get_chosen_type(order: Order, authorization: Authorization) -> str:
@@ -57,3 +65,11 @@ def list_unfulfilled(order: Order) -> list[str]:
     """List the names for which the caller must still fulfill a challenge."""
     pending = (authorization for authorization in order.authorizations if authorization.status == "pending")
     return [authorization.identifier for authorization in pending if not get_chosen_type(order, authorization)]
+
+
+def describe_missing_provider(identifier: str) -> str:
+    """Explain why a name cannot be renewed without a caller."""
+    return (
+        f"a renewal needs the challenge type dns-01, and a DNS provider whose identifiers match {identifier}, "
+        "or its challenge's CNAME target if it has one"
+    )

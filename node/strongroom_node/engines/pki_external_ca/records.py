@@ -22,6 +22,7 @@ from strongroom_node.sdk.records import Records
 
 DNS_01: Final = "dns-01"
 CHALLENGE_TYPES: Final = ("http-01", DNS_01, "tls-alpn-01")
+CHALLENGE_PREFIX: Final = "_acme-challenge."
 OPEN_INDEX: Final = "open/"
 SERIAL_INDEX: Final = "serial/"
 
@@ -136,11 +137,13 @@ class TXTRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_published: bool = False
     receipt: str = ""
     is_propagated: bool = False
+    target: str = ""
+    """The end of the CNAME chain, if the challenge is delegated."""
 
     @property
     def name(self) -> str:
-        """Return the name of the record (RFC 8555, section 8.4), without a trailing dot."""
-        return f"_acme-challenge.{self.identifier.removeprefix('*.')}"
+        """Return the name of the record, without a trailing dot."""
+        return self.target or build_challenge_name(self.identifier)
 
 
 class Certificate(msgspec.Struct, frozen=True, kw_only=True):
@@ -219,6 +222,11 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     failures: int = 0
     last_error: str = ""
     is_stopped: bool = False
+
+
+def build_challenge_name(identifier: str) -> str:
+    """Return the name at which the CA looks for a TXT value (RFC 8555, section 8.4)."""
+    return CHALLENGE_PREFIX + identifier.removeprefix("*.")
 
 
 def hash_names(*identifiers: str) -> str:

@@ -5,8 +5,8 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
-from strongroom_node.engines.pki_external_ca import order_store, timing
-from strongroom_node.engines.pki_external_ca.dns.providers import find_manual_identifier
+from strongroom_node.engines.pki_external_ca import challenges, order_store, timing
+from strongroom_node.engines.pki_external_ca.dns.delegation import find_manual_identifier
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
 from strongroom_node.engines.pki_external_ca.records import NAME_DELAYS, ORDERS, SERIES, Role, Series, hash_names
 from strongroom_node.sdk.acme.limits import CLOCK_TOLERANCE_SECONDS, DAY_SECONDS, Delay
@@ -17,12 +17,12 @@ from strongroom_storage.view import StorageView
 _log = structlog.get_logger("pki-external-ca")
 
 
-def find_obstacle(engine: ExternalCAEngine, role: Role, identifiers: tuple[str, ...], entity_id: str) -> str:
+async def find_obstacle(engine: ExternalCAEngine, role: Role, identifiers: tuple[str, ...], entity_id: str) -> str:
     """Explain why names cannot be renewed without a caller, or return ""."""
     if violation := engine.find_violation(role, identifiers, entity_id):
         return violation
-    if identifier := find_manual_identifier(engine.view, role, identifiers):
-        return f"a renewal needs the challenge type dns-01, and a DNS provider whose identifiers match {identifier}"
+    if identifier := await find_manual_identifier(engine, role, identifiers):
+        return challenges.describe_missing_provider(identifier)
     return ""
 
 
@@ -58,7 +58,7 @@ def _is_name_busy(source: StorageView | Transaction, series: Series, now: float)
 
 
 async def _order_renewal(engine: ExternalCAEngine, key: str, series: Series, role: Role) -> None:
-    if obstacle := find_obstacle(engine, role, series.identifiers, series.entity_id):
+    if obstacle := await find_obstacle(engine, role, series.identifiers, series.entity_id):
         _log.warning("certificate cannot be renewed", mount=engine.mount.path, role=series.role_name, reason=obstacle)
         await _replace_series(engine, key, series, order_store.add_failure(series, obstacle, engine.system.now()))
         return

@@ -24,6 +24,8 @@ SUBMISSION_BACKOFF: Final = Backoff(10.0, 3600.0)
 """The delay before an order is submitted again, because the last outcome is unknown."""
 ERROR_BACKOFF: Final = Backoff(1.0, 600.0)
 """The delay after a failed request to the CA or a DNS provider that uses up no rate limit."""
+LOOKUP_RETRIES: Final = 4
+"""Retries of a failed CNAME lookup. The order then goes on as without a CNAME, since a node may have no resolver."""
 CLEANUP_BACKOFF: Final = Backoff(10.0, 6 * 3600.0)
 NAME_DELAY_SECONDS: Final = 900.0
 """How long a renewal keeps others with one of its names waiting. The CA forgives a failed validation in 12 minutes."""

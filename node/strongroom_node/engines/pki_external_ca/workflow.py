@@ -14,9 +14,10 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.pki_external_ca import challenges, order_store, timing
 from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed
-from strongroom_node.engines.pki_external_ca.dns.providers import DNSClients, find_provider
+from strongroom_node.engines.pki_external_ca.dns.delegation import ChallengeLocation, ChallengeLocator
+from strongroom_node.engines.pki_external_ca.dns.providers import DNSClients
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
-from strongroom_node.engines.pki_external_ca.records import ORDERS, Certificate, Order, Role, Status, TXTRecord
+from strongroom_node.engines.pki_external_ca.records import DNS_01, ORDERS, Certificate, Order, Role, Status, TXTRecord
 from strongroom_node.sdk.acme.client import ACMEClient
 from strongroom_node.sdk.acme.errors import ACMEError, ACMERejected, ACMEUnavailable
 from strongroom_node.sdk.acme.limits import CLOCK_TOLERANCE_SECONDS, ISSUANCE_INTERVAL_SECONDS
@@ -100,19 +101,26 @@ class OrderRun:
     async def plan(self, client: ACMEClient, role: Role) -> None:
         """Fetch the challenges, and decide who fulfills each."""
         upstream_order = (await client.fetch_order(self.order.url)).resource
+        locator = ChallengeLocator(self._engine, ignores_resolver_failure=self.order.attempts >= timing.LOOKUP_RETRIES)
         authorizations = []
+        targets = {}
         for url in upstream_order.authorizations or ():
             upstream = (await client.fetch_authorization(url)).resource
             if upstream.name not in self.order.identifiers:  # or a CA could make us prove control of any name
                 raise ACMEError(f"the CA demands an authorization for {upstream.name}, which was not ordered")
-            provider = find_provider(self._engine.view, upstream.name)
-            authorizations.append(challenges.plan_authorization(url, upstream, role, provider, client.key))
+            needs_dns = upstream.status == "pending" and DNS_01 in role.allowed_challenge_types
+            location = await locator.locate(upstream.name) if needs_dns else ChallengeLocation()
+            authorization = challenges.plan_authorization(url, upstream, role, location.provider, client.key)
+            if self.order.is_renewal and authorization.status == "pending" and not authorization.provider:
+                raise ACMEError(challenges.describe_missing_provider(upstream.name))
+            authorizations.append(authorization)
+            targets[upstream.name] = location.target
         await self._enter(
             Status.PUBLISHING,
             authorizations=tuple(authorizations),
             key_version=self._key_version,
             fulfilled_types={},
-            txt_records=challenges.add_txt_records(self.order.txt_records, authorizations),
+            txt_records=challenges.add_txt_records(self.order.txt_records, authorizations, targets),
         )
 
     async def publish(self, _client: ACMEClient, _role: Role) -> None:

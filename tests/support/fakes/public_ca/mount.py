@@ -30,7 +30,7 @@ class ExternalCAMount:
 
     def _validate(self, challenge_type, name, token, key_authorization):
         if challenge_type == "dns-01":
-            return compute_dns_value(key_authorization) in self.zone.secondary_values.get(f"_acme-challenge.{name}", ())
+            return compute_dns_value(key_authorization) in self.zone.resolve_values(f"_acme-challenge.{name}")
         return self.http_responses.get(token) == key_authorization
 
     @property

@@ -31,6 +31,9 @@ class Obstacle(NamedTuple):
 class DNSClient(Protocol):
     """Changes one value of a TXT record, and keeps the others. Each method is idempotent, and raises DNSFailed."""
 
+    async def find_cname(self, name: str, /) -> str | None:
+        """Return the target of a CNAME in lower case, "" if there is none, or None if the provider cannot tell."""
+
     async def add_value(self, record: TXTRecord) -> str:
         """Add the value, and return the receipt of the change, if the provider has such."""
 

@@ -1,13 +1,13 @@
 """The configured DNS providers, and the choice of one for a name. A provider is referred to as `<type>/<name>`."""
 
-from collections.abc import Iterable
+from collections.abc import Mapping
 from typing import Any, Final
 
 from strongroom_node.engines.pki_external_ca.dns.client import DNSClient, DNSFailed
 from strongroom_node.engines.pki_external_ca.dns.rfc2136 import RFC2136Client, RFC2136Config
 from strongroom_node.engines.pki_external_ca.dns.route53 import Route53Client, Route53Config
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine
-from strongroom_node.engines.pki_external_ca.records import DNS_01, Role, TXTRecord
+from strongroom_node.engines.pki_external_ca.records import CHALLENGE_PREFIX, TXTRecord
 from strongroom_node.sdk.records import Records
 from strongroom_storage.view import StorageView
 
@@ -19,13 +19,18 @@ ROUTE53_PROVIDERS: Final = Records("dns/aws-route53/", Route53Config, count_max=
 _RECORDS_BY_TYPE: Final[dict[str, Records[Any]]] = {"aws-route53": ROUTE53_PROVIDERS, "rfc2136": RFC2136_PROVIDERS}
 
 
-def list_matching_patterns(identifier: str) -> list[str]:
-    """List the entries of a provider's `identifiers` that would match a name, the most specific first."""
-    labels = identifier.split(".")
-    return [identifier, *(".".join(("*", *labels[start:])) for start in range(1, len(labels) + 1))]
+def list_matching_patterns(identifier: str, target: str = "") -> list[str]:
+    """List the entries of a provider's `identifiers` that would match a name, the most specific first.
+
+    If the name's challenge is delegated, only the CNAME's `target` counts.
+    """
+    name = target or identifier
+    labels = name.split(".")
+    exact_names = [name, target.removeprefix(CHALLENGE_PREFIX)] if target else [name]
+    return [*exact_names, *(".".join(("*", *labels[start:])) for start in range(1, len(labels) + 1))]
 
 
-def _index_providers(view: StorageView) -> dict[str, str]:
+def index_providers(view: StorageView) -> dict[str, str]:
     """Map each pattern to the first provider that lists it."""
     providers: dict[str, str] = {}
     for provider_type, records in _RECORDS_BY_TYPE.items():
@@ -35,16 +40,9 @@ def _index_providers(view: StorageView) -> dict[str, str]:
     return providers
 
 
-def find_provider(view: StorageView, identifier: str) -> str:
-    """Return the provider with the most specific match for a name, or ""."""
-    providers = _index_providers(view)
-    return next(filter(None, map(providers.get, list_matching_patterns(identifier))), "")
-
-
-def find_manual_identifier(view: StorageView, role: Role, identifiers: Iterable[str]) -> str:
-    """Return a name whose challenge a caller must fulfill, or "" if providers fulfill all."""
-    patterns = _index_providers(view).keys() if DNS_01 in role.allowed_challenge_types else set[str]()
-    return next((name for name in identifiers if patterns.isdisjoint(list_matching_patterns(name))), "")
+def find_provider(providers: Mapping[str, str], identifier: str, target: str = "") -> str:
+    """Return the provider in the index with the most specific match for a name or its CNAME's target, or ""."""
+    return next(filter(None, map(providers.get, list_matching_patterns(identifier, target))), "")
 
 
 class DNSClients:
@@ -56,17 +54,30 @@ class DNSClients:
 
     def find(self, record: TXTRecord) -> DNSClient | None:
         """Return the client for a record, or None if its provider was deleted, or no longer covers its name."""
-        provider_type, _, name = record.provider.partition("/")
-        config = _RECORDS_BY_TYPE[provider_type].get(self._engine.view, name)
-        if config is None or set(config.identifiers).isdisjoint(list_matching_patterns(record.identifier)):
-            return None
-        if config not in self._clients:
-            client_type = RFC2136Client if isinstance(config, RFC2136Config) else Route53Client
-            self._clients[config] = client_type(config, self._engine.system)
-        return self._clients[config]
+        config = self._load_config(record.provider)
+        patterns = list_matching_patterns(record.identifier, record.target)
+        return None if config is None or set(config.identifiers).isdisjoint(patterns) else self._get_client(config)
 
     def require(self, record: TXTRecord) -> DNSClient:
         """Return the client for a record. Raises DNSFailed."""
         if (client := self.find(record)) is None:
-            raise DNSFailed(f"the DNS provider {record.provider} was deleted, or no longer covers {record.identifier}")
+            name = record.target or record.identifier
+            raise DNSFailed(f"the DNS provider {record.provider} was deleted, or no longer covers {name}")
         return client
+
+    async def find_cname(self, provider: str, name: str) -> str | None:
+        """Return a CNAME's target at a provider, "" if it has none, or None if it cannot tell. Raises DNSFailed."""
+        config = self._load_config(provider) if provider else None
+        return None if config is None else await self._get_client(config).find_cname(name)
+
+    def _load_config(self, provider: str) -> RFC2136Config | Route53Config | None:
+        provider_type, _, name = provider.partition("/")
+        return _RECORDS_BY_TYPE[provider_type].get(self._engine.view, name)
+
+    def _get_client(self, config: RFC2136Config | Route53Config) -> DNSClient:
+        if config not in self._clients:
+            if isinstance(config, RFC2136Config):
+                self._clients[config] = RFC2136Client(config, self._engine.system)
+            else:
+                self._clients[config] = Route53Client(config, self._engine.system)
+        return self._clients[config]

@@ -70,6 +70,14 @@ class RFC2136Client:
         if config.tsig_key_name:
             self._key = dns.tsig.Key(config.tsig_key_name, config.tsig_secret, config.tsig_algorithm)
 
+    async def find_cname(self, name: str) -> str | None:
+        """Query the primary, which cannot tell for a name outside its zones."""
+        response = await self._query_primary(name, RdataType.CNAME)
+        if not _is_authoritative(response):
+            return None
+        records = _list_records(response, dns.name.from_text(name), RdataType.CNAME)
+        return next((each.target.to_text(omit_final_dot=True).lower() for each in records), "")
+
     async def add_value(self, record: TXTRecord) -> str:
         """Add the value. There is no receipt."""
         update = dns.update.UpdateMessage(await self._find_zone(record.name))

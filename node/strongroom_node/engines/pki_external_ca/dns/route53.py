@@ -63,6 +63,9 @@ class Route53Client:
         self._keys: AWSKeys | None = None
         self._zone_ids: dict[str, str] = {}
 
+    async def find_cname(self, _name: str, /) -> None:
+        """Leave the lookup to the node's resolver. The API allows five calls a second, and a large order needs more."""
+
     async def add_value(self, record: TXTRecord) -> str:
         """Add the value, and return the ID of the change. A value that exists is written again, to get such an ID."""
         zone_id = await self._find_zone_id(record.name)

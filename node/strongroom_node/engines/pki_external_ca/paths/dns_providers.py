@@ -123,7 +123,8 @@ def _declare_provider(
         fields={
             "name": Text("Name of the provider."),
             "identifiers": names.declare_identifiers(
-                "Names whose challenges it fulfills. *.example.com covers itself and all names below example.com."
+                "Names whose challenges it fulfills, or the targets of their CNAMEs at _acme-challenge. "
+                "*.example.com covers itself and all names below example.com."
             ),
             **fields,
             "ttl": Duration("TTL of the TXT records.", default=60),

@@ -121,7 +121,9 @@ async def _create_order(engine: ExternalCAEngine, request: Request) -> Response:
     await tx.commit()
     response = Response(data=describe_order(order))
     if role.auto_renew:
-        obstacle = renewal.find_obstacle(engine, role, identifiers, entity_id) if private_key else "it has your key"
+        obstacle = "it has your key"
+        if private_key:
+            obstacle = await renewal.find_obstacle(engine, role, identifiers, entity_id)
         response.warnings = [f"this certificate cannot be renewed automatically: {obstacle}"] if obstacle else []
     return response
 

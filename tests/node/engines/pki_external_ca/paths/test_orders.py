@@ -9,7 +9,7 @@ from support.fakes.public_ca.mount import NAME, ROLE_FIELDS
 from support.fakes.public_ca.zone import ZONE
 
 from strongroom_node.engines.pki_external_ca import workflow
-from strongroom_node.engines.pki_external_ca.dns.providers import find_provider
+from strongroom_node.engines.pki_external_ca.dns.providers import find_provider, index_providers
 from strongroom_node.engines.pki_external_ca.records import ORDERS
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
@@ -210,4 +210,5 @@ async def test_provider_with_the_most_specific_identifier_is_chosen(mount):
         f"a.b.shop.{ZONE}": "shop",
         f"not{ZONE}": "all",
     }
-    assert {name: find_provider(mount.engine.view, name).removeprefix("rfc2136/") for name in expected} == expected
+    providers = index_providers(mount.engine.view)
+    assert {name: find_provider(providers, name).removeprefix("rfc2136/") for name in expected} == expected
