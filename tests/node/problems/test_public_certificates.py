@@ -73,6 +73,20 @@ async def test_revoked_certificate_is_reported_when_its_replacement_fails(mount)
     assert summary.startswith(f"{NOT_RENEWED} is revoked: ")
 
 
+@pytest.mark.parametrize("obstacle", ["failure", "delay"])
+async def test_certificate_past_the_cas_window_is_reported_if_it_is_not_replaced(mount, obstacle):
+    mount.ca.has_renewal_info = True
+    await mount.order()
+    if obstacle == "failure":
+        await mount.call("delete", "config/dns/rfc2136/zone")
+        await mount.run(2 * DAY)
+    assert await read_problems(mount.node.core) == []
+    mount.ca.revoked[mount.ca.certificates[0].serial_number] = 1
+    await mount.run(DAY / 2)
+    (summary,) = await read_summaries(mount.node.core)
+    assert "is past the CA's renewal window, so it may be revoked" in summary
+
+
 async def test_limit_retains_the_first_overdue_and_the_first_expiring_certificate(mount, monkeypatch):
     monkeypatch.setattr(public_certificates, "RENEWALS_PER_MOUNT_MAX", 1)
     for name, days in (("overdue", 100), ("expiring", 99), ("neither", 101)):

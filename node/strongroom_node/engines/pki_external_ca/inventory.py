@@ -1,5 +1,6 @@
 """The newest certificate of each series, for `lookup/certs` and `sys/problems`."""
 
+import math
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
@@ -20,10 +21,23 @@ class CurrentCertificate(NamedTuple):
 
     @property
     def overdue_time(self) -> float:
-        """Return from when a missing successor is a problem. That of a revoked certificate is at the first failure."""
-        if self.series.is_revoked and self.last_error:
-            return self.series.not_before
-        return timing.compute_warning_time(self.series)
+        """Return from when a missing successor is a problem.
+
+        That is at once for a revoked certificate, and at the end of the CA's window, if the renewal fails or must wait.
+        """
+        series = self.series
+        if series.is_revoked and self.last_error:
+            return series.not_before
+        warning_time = timing.compute_warning_time(series.not_before, series.not_after)
+        is_delayed = series.advice.window_end < series.advice.poll_delay.start < timing.compute_renewal_time(series)
+        if series.advice.window_end and (self.last_error or is_delayed):
+            return min(series.advice.window_end, warning_time)
+        return warning_time
+
+    @property
+    def window_end(self) -> float:
+        """Return the end of the CA's renewal window, or infinity."""
+        return self.series.advice.window_end or math.inf
 
 
 async def iter_current_certificates(view: StorageView) -> AsyncIterator[CurrentCertificate]:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 import structlog
+from cryptography import x509
 from msgspec.structs import replace
 
 from strongroom_node.engines.pki_external_ca import timing
@@ -23,8 +24,10 @@ from strongroom_node.engines.pki_external_ca.records import (
 )
 from strongroom_node.sdk.acme.keys import build_csr, encode_key, generate_key
 from strongroom_node.sdk.acme.limits import ORDER_BACKOFF, Delay, compute_issuance_delay
+from strongroom_node.sdk.acme.renewal_info import RenewalAdvice
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 ORDER_TASK: Final = "acme-order"
 """The task of an unfinished order. A namespace's limit counts these."""
@@ -71,6 +74,12 @@ def build_serial_key(serial_number: str) -> str:
 def find_due_time(order: Order) -> float:
     """Return when the next step of an order is due, or 0 if it has finished."""
     return 0.0 if order.status.is_final else min(order.next_work, order.expires)
+
+
+def load_newest_certificate(view: StorageView, series: Series) -> x509.Certificate | None:
+    """Load the newest certificate of a series."""
+    order = ORDERS.get(view, series.order_ids[0])
+    return x509.load_der_x509_certificate(order.certificate.chain[0]) if order and order.certificate else None
 
 
 def put_order(engine: ExternalCAEngine, tx: Transaction, order: Order) -> None:
@@ -139,6 +148,7 @@ def add_certificate(engine: ExternalCAEngine, tx: Transaction, order: Order, cer
         renewal_order_id=other_renewal_id,
         # A caller's new order resumes a stopped renewal, but a renewal that was in flight does not.
         is_stopped=before is not None and before.is_stopped and before.renewal_order_id == order.id,
+        advice=before.advice.build_successor() if before else RenewalAdvice(),
     )
     put_series(engine, tx, order.series_key, series)
 

@@ -18,6 +18,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.sdk.acme.limits import Delay
+from strongroom_node.sdk.acme.renewal_info import RenewalAdvice
 from strongroom_node.sdk.records import Records
 
 DNS_01: Final = "dns-01"
@@ -222,6 +223,7 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     failures: int = 0
     last_error: str = ""
     is_stopped: bool = False
+    advice: RenewalAdvice = RenewalAdvice()
 
 
 def build_challenge_name(identifier: str) -> str:

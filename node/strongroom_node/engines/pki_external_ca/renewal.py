@@ -1,5 +1,6 @@
 """The tasks that follow a finished order: the renewal of its series, and its deletion."""
 
+import math
 from typing import Final
 
 import structlog
@@ -9,7 +10,8 @@ from strongroom_node.engines.pki_external_ca import challenges, order_store, tim
 from strongroom_node.engines.pki_external_ca.dns.delegation import find_manual_identifier
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
 from strongroom_node.engines.pki_external_ca.records import NAME_DELAYS, ORDERS, SERIES, Role, Series, hash_names
-from strongroom_node.sdk.acme.limits import CLOCK_TOLERANCE_SECONDS, DAY_SECONDS, Delay
+from strongroom_node.sdk.acme.limits import DAY_SECONDS, Delay
+from strongroom_node.sdk.acme.renewal_info import RenewalAdvice, poll_advice
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -27,7 +29,7 @@ async def find_obstacle(engine: ExternalCAEngine, role: Role, identifiers: tuple
 
 
 async def renew_series(engine: ExternalCAEngine, key: str) -> float | None:
-    """Order the next certificate of a series if that is due, or delete a series that has ended."""
+    """Poll the CA's advice or order the next certificate of a series if that is due, or delete an ended series."""
     if (series := SERIES.get(engine.view, key)) is None:
         return None
     role = find_role(engine.view, series.role_name, series.role_id)
@@ -36,25 +38,36 @@ async def renew_series(engine: ExternalCAEngine, key: str) -> float | None:
     is_renewed = role is not None and role.auto_renew and not series.is_stopped
     end_time = timing.compute_end_time(series, is_renewed=is_renewed)
     now = engine.system.now()
+    poll_time = series.advice.poll_delay.end if now < series.advice.poll_delay.end < series.not_after else math.inf
     if role is None or now >= end_time:
         await _delete_series(engine, key, series)
+    elif (advice := await _poll_if_due(engine, series, role, now)) != series.advice:
+        await _replace_series(engine, key, series, replace(series, advice=advice))
     elif not is_renewed:
-        return end_time
+        return min(poll_time, end_time)
     elif (delay := series.delay.rebase(now)) != series.delay:
         await _replace_series(engine, key, series, replace(series, delay=delay))
     elif now < (renewal_time := timing.compute_renewal_time(series)):
-        return min(renewal_time, end_time)
+        return min(renewal_time, poll_time, end_time)
     elif _is_name_busy(engine.view, series, now):
         return now + timing.NAME_POLL_SECONDS
     else:
         await _order_renewal(engine, key, series, role)
-    return None
+    return now  # the series has changed
+
+
+async def _poll_if_due(engine: ExternalCAEngine, series: Series, role: Role, now: float) -> RenewalAdvice:
+    is_due = not series.is_revoked and series.advice.is_poll_due(series.not_after, now)
+    if not is_due or (certificate := order_store.load_newest_certificate(engine.view, series)) is None:
+        return series.advice
+    _, client = await engine.load_client(role.acme_account_name)
+    return await poll_advice(client, certificate, series.advice, now)
 
 
 def _is_name_busy(source: StorageView | Transaction, series: Series, now: float) -> bool:
     """Return whether a recent renewal with one of the names has not succeeded. The CA counts failures by name."""
     delays = filter(None, (NAME_DELAYS.get(source, hash_names(name)) for name in series.identifiers))
-    return any(delay.start - CLOCK_TOLERANCE_SECONDS <= now < delay.end for delay in delays)
+    return any(delay.contains(now) for delay in delays)
 
 
 async def _order_renewal(engine: ExternalCAEngine, key: str, series: Series, role: Role) -> None:

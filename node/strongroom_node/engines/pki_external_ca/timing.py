@@ -7,7 +7,7 @@ of Let's Encrypt (https://letsencrypt.org/docs/rate-limits/):
 - 5 failed validations per name in an hour, and 1 a day in the long run. A mount's renewals fail at most 4 times in an
   hour for one name, and each later once a day.
 - 5 certificates per set of names in a week, or 1 in 34 hours. A renewal waits for 34 hours after a certificate, or for
-  a third of a shorter lifetime.
+  a third of a shorter lifetime, whatever the CA advises.
 """
 
 import math
@@ -47,8 +47,8 @@ def compute_poll_delay(polls: int) -> float:
 
 
 def compute_renewal_time(series: Series) -> float:
-    """Return when to renew: after two thirds of the lifetime or a revocation, but not during the series' delay."""
-    due_time = 0.0 if series.is_revoked else series.not_after - (series.not_after - series.not_before) / 3
+    """Return when to renew: as the CA advises, or after a revocation, but not during the series' delay."""
+    due_time = 0.0 if series.is_revoked else series.advice.compute_renewal_time(series.not_before, series.not_after)
     return max(due_time, series.delay.end)
 
 
@@ -59,9 +59,9 @@ def compute_end_time(series: Series, *, is_renewed: bool) -> float:
     return series.not_after + EXPIRED_RETENTION_SECONDS if series.failures >= FINAL_FAILURES_MIN else math.inf
 
 
-def compute_warning_time(series: Series) -> float:
-    """Return when a renewal is overdue: in the last quarter of the newest certificate's lifetime."""
-    return series.not_after - (series.not_after - series.not_before) / 4
+def compute_warning_time(not_before: float, not_after: float) -> float:
+    """Return when a renewal is overdue: in the last quarter of a certificate's lifetime."""
+    return not_after - (not_after - not_before) / 4
 
 
 def compute_deletion_time(order: Order) -> float:

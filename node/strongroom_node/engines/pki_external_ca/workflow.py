@@ -17,10 +17,20 @@ from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed
 from strongroom_node.engines.pki_external_ca.dns.delegation import ChallengeLocation, ChallengeLocator
 from strongroom_node.engines.pki_external_ca.dns.providers import DNSClients
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
-from strongroom_node.engines.pki_external_ca.records import DNS_01, ORDERS, Certificate, Order, Role, Status, TXTRecord
+from strongroom_node.engines.pki_external_ca.records import (
+    DNS_01,
+    ORDERS,
+    SERIES,
+    Certificate,
+    Order,
+    Role,
+    Status,
+    TXTRecord,
+)
 from strongroom_node.sdk.acme.client import ACMEClient
 from strongroom_node.sdk.acme.errors import ACMEError, ACMERejected, ACMEUnavailable
 from strongroom_node.sdk.acme.limits import CLOCK_TOLERANCE_SECONDS, ISSUANCE_INTERVAL_SECONDS
+from strongroom_node.sdk.acme.renewal_info import build_certificate_id
 from strongroom_node.sdk.acme.resources import ACMEOrder, CertificateMismatch, parse_chain
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import encode_der
@@ -95,8 +105,15 @@ class OrderRun:
         submissions = self.order.submissions + 1
         retry_time = self._now() + timing.SUBMISSION_BACKOFF.compute_delay(submissions)
         await self._update(submissions=submissions, next_work=retry_time)
-        url, _ = await client.create_order(self.order.identifiers)
+        url, _ = await client.create_order(self.order.identifiers, replaces=self._find_predecessor_id())
         await self._enter(Status.SUBMITTED, url=url)
+
+    def _find_predecessor_id(self) -> str:
+        series = SERIES.get(self._engine.view, self.order.series_key) if self.order.is_renewal else None
+        if series is None or not series.advice.should_name_predecessor(self.order.submissions):
+            return ""
+        certificate = order_store.load_newest_certificate(self._engine.view, series)
+        return "" if certificate is None else build_certificate_id(certificate)
 
     async def plan(self, client: ACMEClient, role: Role) -> None:
         """Fetch the challenges, and decide who fulfills each."""

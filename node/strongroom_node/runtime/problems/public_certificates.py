@@ -26,6 +26,7 @@ class ExpectedRenewal(NamedTuple):
     overdue_time: float
     not_after: float
     is_revoked: bool
+    window_end: float
     last_error: str
 
 
@@ -42,6 +43,7 @@ async def list_expected_renewals(view: StorageView, mount: str) -> list[Expected
             overdue_time=current.overdue_time,
             not_after=current.series.not_after,
             is_revoked=current.series.is_revoked,
+            window_end=current.window_end,
             last_error=current.last_error[:VALUE_CHARACTERS_MAX],
         )
         async for current in inventory.iter_current_certificates(view)
@@ -67,5 +69,7 @@ def check_renewal(renewal: ExpectedRenewal, now: float, *, is_tenant: bool) -> I
     elif renewal.is_revoked:  # its `overdue_time` is not when the renewal failed
         yield security.PUBLIC_CERTIFICATE_EXPIRING.report(renewal.last_error, state="is revoked", **fields)
     else:
-        fields |= {"state": f"expires in {format_period(renewal.not_after - now)}", "since": renewal.overdue_time}
+        state = f"expires in {format_period(renewal.not_after - now)}"
+        state += ", and is past the CA's renewal window, so it may be revoked" if now >= renewal.window_end else ""
+        fields |= {"state": state, "since": renewal.overdue_time}
         yield security.PUBLIC_CERTIFICATE_EXPIRING.report(renewal.last_error, **fields)

@@ -1,7 +1,7 @@
 """The requests of an ACME client. Each method performs one step of the protocol and stores nothing.
 
-Only a rejected nonce is retried here (RFC 8555, section 6.5). The caller decides about every other retry, because only
-it can count the attempts across restarts. Every method raises ACMEError.
+Only a rejected nonce (RFC 8555, section 6.5) or `replaces` is retried here. The caller decides about every other retry,
+because only it can count the attempts across restarts. Every method raises ACMEError.
 """
 
 import asyncio
@@ -9,6 +9,7 @@ import re
 import ssl
 from collections import deque
 from collections.abc import Sequence
+from contextlib import suppress
 from http import HTTPStatus
 from ipaddress import ip_address
 from typing import Final, Generic, NamedTuple, TypeVar
@@ -26,6 +27,7 @@ from strongroom_node.sdk.acme.resources import (
     ACMEAuthorization,
     ACMEOrder,
     Directory,
+    RenewalInfo,
 )
 from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
@@ -134,15 +136,32 @@ class ACMEClient:
         """Deactivate the account for good. Its certificates stay valid."""
         await self._post(self.account_url, {"status": "deactivated"}, "deactivate the account")
 
-    async def create_order(self, names: Sequence[str]) -> tuple[str, ACMEOrder]:
+    async def create_order(self, names: Sequence[str], *, replaces: str = "") -> tuple[str, ACMEOrder]:
         """Order a certificate for DNS names, and return the order's URL and state.
 
         This counts against the CA's rate limits. The CA may return the account's unfinished order for the same names.
+        `replaces` is the ID of the certificate that is renewed (RFC 9773, section 5).
         """
         action = "create the order"
-        url = (await self._get_directory()).new_order
-        response = await self._post(url, {"identifiers": [{"type": "dns", "value": name} for name in names]}, action)
+        directory = await self._get_directory()
+        payload: dict[str, object] = {"identifiers": [{"type": "dns", "value": name} for name in names]}
+        response = None
+        if replaces and directory.renewal_info:
+            with suppress(ACMERejected):  # an abandoned order has replaced it already, or it is another account's
+                response = await self._post(directory.new_order, {**payload, "replaces": replaces}, action)
+        response = response or await self._post(directory.new_order, payload, action)
         return _read_location(response, action), _decode(response, ACMEOrder, action)
+
+    async def fetch_renewal_info(self, certificate_id: str) -> Polled[RenewalInfo] | None:
+        """Fetch a certificate's renewal information, or return None if the CA offers none. This needs no account."""
+        action = "return renewal information"
+        if not (url := (await self._get_directory()).renewal_info):
+            return None
+        response = await self._send("GET", f"{url.rstrip('/')}/{certificate_id}", action)
+        if response.status != HTTPStatus.OK:
+            self._directory = None
+            raise build_error(response, action)
+        return Polled(_decode(response, RenewalInfo, action), read_retry_after(response.headers))
 
     async def fetch_order(self, url: str) -> Polled[ACMEOrder]:
         """Fetch an order's state."""

@@ -18,8 +18,9 @@ ISSUANCE_INTERVAL_SECONDS_MIN: Final = 5.0
 """Bounds the work that a CA with very short lifetimes can cause."""
 CLOCK_TOLERANCE_SECONDS: Final = 60.0
 """A smaller difference between two clocks may be the delay of a response."""
+TIME_MAX: Final = 1e11
 
-Time = Annotated[float, msgspec.Meta(ge=0, le=1e11)]
+Time = Annotated[float, msgspec.Meta(ge=0, le=TIME_MAX)]
 
 
 class Delay(msgspec.Struct, frozen=True):
@@ -32,6 +33,10 @@ class Delay(msgspec.Struct, frozen=True):
     def end(self) -> float:
         """Return the time at which the wait is over."""
         return self.start + self.seconds
+
+    def contains(self, now: float) -> bool:
+        """Return whether the wait has begun and is not over."""
+        return self.start - CLOCK_TOLERANCE_SECONDS <= now < self.end
 
     def rebase(self, now: float) -> "Delay":
         """Restart a delay that began while the clock was ahead. It could otherwise last for years."""

@@ -9,6 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 
 from strongroom_node.sdk.acme.errors import ACMEError, ProblemDocument
+from strongroom_node.sdk.acme.limits import TIME_MAX
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, read_certificates
 from strongroom_node.sdk.crypto.keys import load_subject_key
 
@@ -36,6 +37,25 @@ class Directory(msgspec.Struct, frozen=True, rename="camel"):
     new_order: _URL
     revoke_cert: _URL = ""
     key_change: _URL = ""
+    renewal_info: _URL = ""
+
+
+class RenewalWindow(msgspec.Struct, frozen=True):
+    """When the CA wants a certificate to be replaced. For a revoked one, that is in the past."""
+
+    start: Annotated[datetime, msgspec.Meta(tz=True)]
+    end: Annotated[datetime, msgspec.Meta(tz=True)]
+
+    def __post_init__(self) -> None:
+        if not 0 < self.start.timestamp() < self.end.timestamp() < TIME_MAX:
+            raise ValueError("not a valid window")
+
+
+class RenewalInfo(msgspec.Struct, frozen=True):
+    """A certificate's renewal information (RFC 9773, section 4.2)."""
+
+    window: RenewalWindow = msgspec.field(name="suggestedWindow")
+    explanation_url: _URL | None = msgspec.field(name="explanationURL", default=None)
 
 
 class ACMEAccount(msgspec.Struct, frozen=True):

@@ -22,6 +22,7 @@ from strongroom_node.sdk.acme.client import ACMEClient
 from strongroom_node.sdk.acme.errors import ACMEError, ACMERejected, ACMEUnavailable
 from strongroom_node.sdk.acme.keys import build_csr, decode_key, encode_key, generate_key
 from strongroom_node.sdk.acme.limits import DAY_SECONDS, Delay
+from strongroom_node.sdk.acme.renewal_info import build_certificate_id, poll_advice
 from strongroom_node.sdk.acme.resources import ACMEOrder, CertificateMismatch, parse_chain
 from strongroom_node.server.acme import state as states
 from strongroom_node.server.acme.account import ListenerAccount
@@ -104,6 +105,8 @@ class ACMECertificate:
         certificate = await self._reload_if_changed()
         if self._state.open_order is not None:
             await self._open_responder()
+        if certificate is not None and self._state.is_poll_due(certificate, self._account.read_ca_time()):
+            await self._poll_advice(certificate)
         if not self._account.is_clock_stale and (wait_seconds := await self._compute_wait(certificate)) > 0:
             return wait_seconds
         client = await self._account.load_directory()
@@ -111,7 +114,7 @@ class ACMECertificate:
             return wait_seconds
         if self._state.open_order is None or not client.account_url:
             await self._account.register()
-        order = self._state.open_order or await self._create_order(client)
+        order = self._state.open_order or await self._create_order(client, certificate)
         await self._advance_or_drop_order(client, order)
         return 0.0
 
@@ -127,6 +130,11 @@ class ACMECertificate:
         if state != self._state:
             await self._save_state(state)
         return state.compute_due_time(certificate) - now
+
+    async def _poll_advice(self, certificate: x509.Certificate) -> None:
+        client = await self._account.load_client()
+        advice = await poll_advice(client, certificate, self._state.advice, self._account.read_ca_time())
+        await self._retain_state(replace(self._state, advice=advice))
 
     async def _reload_if_changed(self) -> x509.Certificate | None:
         certificate = await asyncio.to_thread(load_stored_certificate, self._settings.certificate_file)
@@ -145,11 +153,14 @@ class ACMECertificate:
 
     # --- the order
 
-    async def _create_order(self, client: ACMEClient) -> PendingOrder:
+    async def _create_order(self, client: ACMEClient, certificate: x509.Certificate | None) -> PendingOrder:
         await self._open_responder()  # first, because a failed validation counts against the CA's limits
         key = encode_key(await asyncio.to_thread(generate_key, self._settings.key_type))
         await self._save_state(states.count_attempt(self._state, key, self._account.read_ca_time()))
-        url, _ = await client.create_order(self._settings.names)
+        replaces = ""
+        if certificate is not None and self._state.advice.should_name_predecessor(self._state.attempts):
+            replaces = build_certificate_id(certificate)
+        url, _ = await client.create_order(self._settings.names, replaces=replaces)
         order = PendingOrder(key, url, progressed_at=self._account.read_ca_time())
         await self._retain_state(replace(self._state, order=order))
         self._retries = 0
@@ -242,7 +253,7 @@ class ACMECertificate:
         await self._reload_if_changed()
         not_after = chain[0].not_valid_after_utc.isoformat()
         _log.info("certificate renewed", names=",".join(self._settings.names), not_after=not_after)
-        await self._retain_state(states.complete_order(chain[0], self._account.read_ca_time()))
+        await self._retain_state(states.complete_order(self._state, chain[0], self._account.read_ca_time()))
         self._retries = 0
 
     async def _record_progress(self) -> None:

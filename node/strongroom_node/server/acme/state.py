@@ -19,8 +19,8 @@ from strongroom_node.sdk.acme.limits import (
     Time,
     compute_issuance_delay,
 )
+from strongroom_node.sdk.acme.renewal_info import RenewalAdvice
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.server.certificates import compute_renewal_time
 
 CONTESTED_ATTEMPTS_MAX: Final = 5
 """Orders that are repeated at once because another node has completed them. Five nodes can share a set of names."""
@@ -55,6 +55,8 @@ class OrderState(msgspec.Struct, frozen=True, kw_only=True):
     """The CA's `Retry-After`, which forbids every step."""
     order: PendingOrder | None = None
     error: str = ""
+    advice: RenewalAdvice = RenewalAdvice()
+    """The CA's advice for the certificate with `serial`."""
 
     @property
     def open_order(self) -> PendingOrder | None:
@@ -72,9 +74,19 @@ class OrderState(msgspec.Struct, frozen=True, kw_only=True):
 
     def compute_renewal_time(self, certificate: x509.Certificate | None) -> float:
         """Return when the cached certificate must be replaced."""
-        if certificate is None or f"{certificate.serial_number:x}" != self.serial:
+        if certificate is None or not self.has_obtained(certificate):
             return 0.0
-        return compute_renewal_time(certificate)
+        not_before = certificate.not_valid_before_utc.timestamp()
+        return self.advice.compute_renewal_time(not_before, certificate.not_valid_after_utc.timestamp())
+
+    def has_obtained(self, certificate: x509.Certificate) -> bool:
+        """Return whether a certificate is that of the last completed order."""
+        return f"{certificate.serial_number:x}" == self.serial
+
+    def is_poll_due(self, certificate: x509.Certificate, now: float) -> bool:
+        """Return whether the cached certificate's renewal information is needed and allowed."""
+        is_allowed = self.open_order is None and now >= self.request_delay.end and self.has_obtained(certificate)
+        return is_allowed and self.advice.is_poll_due(certificate.not_valid_after_utc.timestamp(), now)
 
     def describe_error(self, now: float) -> str:
         """Return the last error with the time of the next attempt, or an empty string."""
@@ -106,11 +118,11 @@ def drop_contested_order(state: OrderState, now: float) -> OrderState:
     return replace(state, order=None, order_delay=Delay())
 
 
-def complete_order(certificate: x509.Certificate, now: float) -> OrderState:
+def complete_order(state: OrderState, certificate: x509.Certificate, now: float) -> OrderState:
     """Return the state after a certificate is stored. The delay applies if it is lost, or is due at once."""
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
     delay = compute_issuance_delay(lifetime.total_seconds(), now)
-    return OrderState(serial=f"{certificate.serial_number:x}", order_delay=delay)
+    return OrderState(serial=f"{certificate.serial_number:x}", order_delay=delay, advice=state.advice.build_successor())
 
 
 def rebase_delays(state: OrderState, now: float) -> OrderState:

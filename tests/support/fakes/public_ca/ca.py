@@ -23,6 +23,7 @@ from support.samples.certificates import SampleCA
 from support.servers.loopback import HOST, LoopbackServer
 
 DAY = 86400
+_KEY_ID = b"\xfb\xff" * 10
 
 
 def decode(text):
@@ -62,6 +63,11 @@ class FakeCA(LoopbackServer):
         """Sent with a pending order or authorization. ZeroSSL sends 86400."""
         self.lagging_steps: set[str] = set()
         """The next request of each of these steps gets 404, as from a replica of Let's Encrypt's database."""
+        self.has_renewal_info = False
+        self.suggest_window = self._suggest_window
+        """Returns the start and the end of a certificate's renewal window (RFC 9773)."""
+        self.replaced: list[x509.Certificate] = []
+        """The certificates that accepted orders have named in `replaces`."""
         self.faults: dict[str, list] = {}
         self.requests: list[str] = []
         """The first segment of each request's path."""
@@ -101,8 +107,12 @@ class FakeCA(LoopbackServer):
         if step == "directory":
             steps = {"newNonce": "new-nonce", "newAccount": "new-account", "newOrder": "new-order"}
             steps |= {"revokeCert": "revoke", "keyChange": "key-change"}
+            steps |= {"renewalInfo": "renewal-info"} if self.has_renewal_info else {}
             urls = {name: self._build_url(path) for name, path in steps.items()}
             return respond(200, urls, Date=formatdate(self.now(), usegmt=True))
+        if step == "renewal-info":
+            assert request.method == "GET"
+            return self._describe_renewal(argument)
         if step == "new-nonce":
             return respond(200, b"")
         assert request.get_header("Content-Type") == "application/jose+json"
@@ -127,6 +137,24 @@ class FakeCA(LoopbackServer):
         await self._finish_validations()
         response = getattr(self, "_" + step.replace("-", "_"))(account, argument, payload)
         return await response if inspect.isawaitable(response) else response
+
+    def _find_certificate(self, certificate_id):
+        key_id, serial = map(decode, certificate_id.split("."))
+        assert "=" not in certificate_id
+        assert key_id == _KEY_ID
+        return next(each for each in self.certificates if each.serial_number == int.from_bytes(serial, signed=True))
+
+    def _suggest_window(self, certificate):
+        """Follow Let's Encrypt: around two thirds of the lifetime, or in the past for a revoked certificate."""
+        if certificate.serial_number in self.revoked:
+            return self.now() - 3600, self.now() - 1800
+        start = certificate.not_valid_before_utc.timestamp()
+        return start + 0.66 * self.lifetime_seconds, start + 0.68 * self.lifetime_seconds
+
+    def _describe_renewal(self, certificate_id):
+        times = self.suggest_window(self._find_certificate(certificate_id))
+        start, end = (f"{datetime.fromtimestamp(time, UTC):%Y-%m-%dT%H:%M:%SZ}" for time in times)
+        return respond(200, {"suggestedWindow": {"start": start, "end": end}}, Retry_After="21600")
 
     def _new_account(self, key, payload):
         if key.as_dict().get("crv") in self.rejected_curves:
@@ -159,6 +187,11 @@ class FakeCA(LoopbackServer):
 
     def _new_order(self, account, _argument, payload):
         names = sorted(identifier["value"] for identifier in payload["identifiers"])
+        if "replaces" in payload:
+            assert self.has_renewal_info
+            if (predecessor := self._find_certificate(payload["replaces"])) in self.replaced:
+                return build_problem(409, "alreadyReplaced")
+            self.replaced.append(predecessor)
         for order_id, order in self.orders.items():
             is_unfinished = self._describe_order(order_id)["status"] in {"pending", "ready"}
             if is_unfinished and order["names"] == names and order["account"] is account:
@@ -256,6 +289,7 @@ class FakeCA(LoopbackServer):
             now.replace(tzinfo=None),
             now.replace(tzinfo=None) + timedelta(seconds=self.lifetime_seconds),
         ).add_extension(x509.SubjectAlternativeName(list(map(x509.DNSName, names))), critical=True)
+        builder = builder.add_extension(x509.AuthorityKeyIdentifier(_KEY_ID, None, None), critical=False)
         self.certificates.append(builder.sign(self.issuer.key, hashes.SHA256()))
         return self.certificates[-1].public_bytes(Encoding.PEM) + self.issuer.pem.encode()
 

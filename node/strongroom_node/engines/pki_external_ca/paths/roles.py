@@ -117,7 +117,7 @@ PATHS: Final = ROLES.paths(
             options=_CHOICES["csr_identifier_population"],
         ),
         "auto_renew": Bool(
-            "Order each certificate again after two thirds of its lifetime. Its names need a DNS provider.",
+            "Renew when the CA advises it, or after two thirds of the lifetime. Each name needs a DNS provider.",
             default=False,
             common=True,
         ),
