@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.pki_external_ca import timing
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine
 from strongroom_node.engines.pki_external_ca.records import (
+    FETCHES,
     NAME_DELAYS,
     OPEN_INDEX,
     ORDERS,
@@ -102,8 +103,14 @@ def delete_order(engine: ExternalCAEngine, tx: Transaction, order: Order) -> Non
     engine.system.schedule(tx, DELETION_TASK, order.id, 0)
     if order.certificate is not None:
         tx.delete(build_serial_key(order.certificate.serial_number))
+        _delete_fetch(tx, order)
     for record in order.txt_records:
         _log.warning("TXT record may remain; delete it by hand", mount=engine.mount.path, name=record.name)
+
+
+def _delete_fetch(tx: Transaction, order: Order) -> None:
+    if (fetch := FETCHES.get(tx, order.series_key)) is not None and fetch.order_id == order.id:
+        FETCHES.put(tx, order.series_key, fetch, None)
 
 
 def _delete_renewals(engine: ExternalCAEngine, tx: Transaction, *order_ids: str) -> None:
@@ -128,6 +135,7 @@ def put_series(engine: ExternalCAEngine, tx: Transaction, key: str, series: Seri
 def add_certificate(engine: ExternalCAEngine, tx: Transaction, order: Order, certificate: Certificate) -> None:
     """Index the certificate of a completed order. If we hold its key, it becomes the newest of its series."""
     tx.put(build_serial_key(certificate.serial_number), order.id.encode())
+    FETCHES.put(tx, order.series_key, None, None)  # a caller that goes on fetching the predecessor records it again
     if not order.private_key:
         return
     before = SERIES.get(tx, order.series_key)
@@ -174,6 +182,7 @@ def mark_revoked(engine: ExternalCAEngine, tx: Transaction, order: Order, *, sto
     now = engine.system.now()
     revoked_order = replace(order, status=Status.REVOKED, revoked=now, updated=now)
     put_order(engine, tx, revoked_order)
+    _delete_fetch(tx, order)
     series = SERIES.get(tx, order.series_key)
     if series is not None and series.order_ids[0] == order.id:
         delay = series.delay if series.failures else Delay()  # a failing renewal keeps its backoff

@@ -8,6 +8,7 @@
 | `open/<role ID>/<order ID>`, `serial/<hex>` | Indexes of the unfinished orders, and of the certificates |
 | `series/<role ID>/<hash of the names>` | The certificates of one set of names, and the state of their renewal |
 | `name-delay/<hash of a name>` | The delay after a renewal with that name has started, until one succeeds |
+| `fetch/<role ID>/<hash of the names>` | The certificate of those names that callers fetch, and that nothing renews |
 """
 
 import hashlib
@@ -226,6 +227,14 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     advice: RenewalAdvice = RenewalAdvice()
 
 
+class Fetch(msgspec.Struct, frozen=True, kw_only=True):
+    """A recent read of a certificate. `not_after` is that certificate's."""
+
+    order_id: str
+    not_after: float
+    time: float
+
+
 def build_challenge_name(identifier: str) -> str:
     """Return the name at which the CA looks for a TXT value (RFC 8555, section 8.4)."""
     return CHALLENGE_PREFIX + identifier.removeprefix("*.")
@@ -247,3 +256,4 @@ ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 ORDERS: Final = Records("order/", Order, field="order_id")
 SERIES: Final = Records("series/", Series)
 NAME_DELAYS: Final = Records("name-delay/", Delay)
+FETCHES: Final = Records("fetch/", Fetch)

@@ -28,26 +28,28 @@ class ExpectedRenewal(NamedTuple):
     is_revoked: bool
     window_end: float
     last_error: str
+    watched_until: float
 
 
-async def list_expected_renewals(view: StorageView, mount: str) -> list[ExpectedRenewal]:
-    """List the most urgent of a mount's automatically renewed certificates."""
+async def list_expected_renewals(view: StorageView, mount: str, now: float) -> list[ExpectedRenewal]:
+    """List the most urgent of a mount's certificates that are renewed automatically, or still being fetched."""
     await import_in_thread(_INVENTORY_MODULE)
     from strongroom_node.engines.pki_external_ca import inventory  # noqa: PLC0415 -- slow to import
 
     renewals = [
         ExpectedRenewal(
             mount=mount,
-            role_name=current.series.role_name,
-            names=",".join(current.series.identifiers)[:VALUE_CHARACTERS_MAX],
-            overdue_time=current.overdue_time,
-            not_after=current.series.not_after,
-            is_revoked=current.series.is_revoked,
-            window_end=current.window_end,
-            last_error=current.last_error[:VALUE_CHARACTERS_MAX],
+            role_name=watched.role_name,
+            names=",".join(watched.identifiers)[:VALUE_CHARACTERS_MAX],
+            overdue_time=watched.overdue_time,
+            not_after=watched.not_after,
+            is_revoked=watched.is_revoked,
+            window_end=watched.window_end,
+            last_error=watched.last_error[:VALUE_CHARACTERS_MAX],
+            watched_until=watched.watched_until,
         )
-        async for current in inventory.iter_current_certificates(view)
-        if current.is_renewed
+        async for watched in inventory.iter_watched_certificates(view)
+        if now < watched.watched_until
     ]
     overdue_first = heapq.nsmallest(RENEWALS_PER_MOUNT_MAX, renewals, key=lambda each: each.overdue_time)
     expiring_first = heapq.nsmallest(RENEWALS_PER_MOUNT_MAX, renewals, key=lambda each: each.not_after)
@@ -56,7 +58,7 @@ async def list_expected_renewals(view: StorageView, mount: str) -> list[Expected
 
 def check_renewal(renewal: ExpectedRenewal, now: float, *, is_tenant: bool) -> Iterator[Problem]:
     """Report a renewal that is overdue."""
-    if now < renewal.overdue_time:
+    if not renewal.overdue_time <= now < renewal.watched_until:
         return
     fields: dict[str, Any] = {
         "mount": renewal.mount,

@@ -162,7 +162,9 @@ class NamespaceScan:
             if not self._core.replication.store.state.is_secondary:  # the rest is the primary's work
                 async for mount in iter_time_sliced(_list_mounts(table, public_certificates.MOUNT_TYPE), cost=10):
                     view = scope.view(mount.storage_prefix)
-                    result.renewals += await public_certificates.list_expected_renewals(view, path + mount.path)
+                    result.renewals += await public_certificates.list_expected_renewals(
+                        view, path + mount.path, self._core.now()
+                    )
                 if count := await count_keys(scope.view("lease/"), "irrevocable", 0):
                     result.problems.append(external.LEASES_IRREVOCABLE.report(f"{count} in all", mount=path))
                 result.problems += [problem async for problem in _check_sync(scope, path)]

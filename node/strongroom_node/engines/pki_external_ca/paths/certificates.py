@@ -6,7 +6,7 @@ from typing import Any, Final
 from cryptography.hazmat.primitives import serialization
 from msgspec.structs import replace
 
-from strongroom_node.engines.pki_external_ca import names, order_store
+from strongroom_node.engines.pki_external_ca import fetches, names, order_store
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, get_entity_id
 from strongroom_node.engines.pki_external_ca.paths.orders import (
     ORDER_FIELDS,
@@ -15,6 +15,7 @@ from strongroom_node.engines.pki_external_ca.paths.orders import (
     require_own_order,
 )
 from strongroom_node.engines.pki_external_ca.records import (
+    FETCHES,
     ORDERS,
     SERIES,
     Certificate,
@@ -91,6 +92,8 @@ async def _fetch_certificate(engine: ExternalCAEngine, request: Request) -> Resp
     if order.certificate is None or order.status is Status.REVOKED:
         reason = f": {order.last_error}" if order.last_error else ""
         raise BadRequest(f"the order has no usable certificate in the status {order.status.value}{reason}")
+    if not fetches.is_renewed(engine.require_role(request), SERIES.get(engine.view, order.series_key), order.id):
+        await fetches.record_fetch(engine, order)
     return _build_response(order, order.certificate, output_format)
 
 
@@ -105,6 +108,15 @@ def _read_validity_min(request: Request) -> tuple[float, float]:
     return seconds, percentage / 100
 
 
+async def _record_cached_read(engine: ExternalCAEngine, role: Role, key: str) -> None:
+    """Record the read even if it will find nothing, because the certificate is revoked or its series has expired."""
+    if (series := SERIES.get(engine.view, key)) is not None:
+        if not fetches.is_renewed(role, series, series.order_ids[0]):
+            await fetches.record_fetch(engine, ORDERS.get(engine.view, series.order_ids[0]))
+    elif (fetch := FETCHES.get(engine.view, key)) is not None:
+        await fetches.record_fetch(engine, ORDERS.get(engine.view, fetch.order_id))
+
+
 async def _read_cached(engine: ExternalCAEngine, request: Request) -> Response:
     role = engine.require_role(request)
     output_format = _read_format(request)
@@ -112,7 +124,9 @@ async def _read_cached(engine: ExternalCAEngine, request: Request) -> Response:
     identifiers = names.normalize_identifiers(request.get("identifiers", ()))
     if violation := engine.find_violation(role, identifiers, get_entity_id(request)):
         raise BadRequest(violation)
-    series = SERIES.get(engine.view, build_series_key(role.id, identifiers))
+    key = build_series_key(role.id, identifiers)
+    await _record_cached_read(engine, role, key)
+    series = SERIES.get(engine.view, key)
     for order_id in series.order_ids if series else ():
         order = ORDERS.get(engine.view, order_id)
         if order is not None and order.status is Status.COMPLETED and (certificate := order.certificate) is not None:
@@ -159,9 +173,11 @@ async def _stop_renewal(engine: ExternalCAEngine, request: Request) -> None:
     await _require_owner_or_administrator(engine, request, role, identifiers)
     key = build_series_key(role.id, identifiers)
     with engine.view.transaction() as tx:
-        if (series := SERIES.get(tx, key)) is None:
+        if (series := SERIES.get(tx, key)) is not None:
+            order_store.put_series(engine, tx, key, replace(series, is_stopped=True))
+        elif FETCHES.get(tx, key) is None:
             raise BadRequest("the role has no certificate for exactly these identifiers: see lookup/certs")
-        order_store.put_series(engine, tx, key, replace(series, is_stopped=True))
+        FETCHES.put(tx, key, None, None)
     await tx.commit()
 
 
