@@ -14,10 +14,12 @@ from strongroom_node.engines.pki_external_ca.records import (
     NAME_DELAYS,
     OPEN_INDEX,
     ORDERS,
+    REVOCATIONS,
     SERIAL_INDEX,
     SERIES,
     Certificate,
     Order,
+    Revocation,
     Role,
     Series,
     Status,
@@ -100,12 +102,27 @@ def delete_order(engine: ExternalCAEngine, tx: Transaction, order: Order) -> Non
     """Delete a finished order, with its key."""
     ORDERS.put(tx, order.id, order, None)
     engine.system.schedule(tx, CLEANUP_TASK, order.id, 0)
-    engine.system.schedule(tx, DELETION_TASK, order.id, 0)
+    retain_revocation(engine, tx, order.id, find_revocation(tx, order.id, order))
     if order.certificate is not None:
         tx.delete(build_serial_key(order.certificate.serial_number))
         _delete_fetch(tx, order)
     for record in order.txt_records:
         _log.warning("TXT record may remain; delete it by hand", mount=engine.mount.path, name=record.name)
+
+
+def find_revocation(source: StorageView | Transaction, order_id: str, order: Order | None) -> Revocation | None:
+    """Return the revocation of an order's certificate. `order` is the stored order, unless that was deleted."""
+    if order is not None and order.status is Status.REVOKED and order.certificate is not None:
+        return Revocation(order.certificate.not_after)
+    return REVOCATIONS.get(source, order_id)
+
+
+def retain_revocation(engine: ExternalCAEngine, tx: Transaction, order_id: str, revocation: Revocation | None) -> None:
+    """Keep a revocation without its order until the certificate expires, because a restore may bring the order back."""
+    if revocation is not None and revocation.not_after <= engine.system.now():
+        revocation = None
+    REVOCATIONS.put(tx, order_id, None, revocation)
+    engine.system.schedule(tx, DELETION_TASK, order_id, revocation.not_after if revocation else 0)
 
 
 def _delete_fetch(tx: Transaction, order: Order) -> None:

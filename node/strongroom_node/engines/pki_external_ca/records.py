@@ -9,6 +9,7 @@
 | `series/<role ID>/<hash of the names>` | The certificates of one set of names, and the state of their renewal |
 | `name-delay/<hash of a name>` | The delay after a renewal with that name has started, until one succeeds |
 | `fetch/<role ID>/<hash of the names>` | The certificate of those names that callers fetch, and that nothing renews |
+| `revocation/<order ID>` | A revocation whose order is gone, until the certificate expires. Only a restore reads it |
 """
 
 import hashlib
@@ -235,6 +236,12 @@ class Fetch(msgspec.Struct, frozen=True, kw_only=True):
     time: float
 
 
+class Revocation(msgspec.Struct, frozen=True):
+    """The revocation of an order's certificate, which expires at `not_after`."""
+
+    not_after: float
+
+
 def build_challenge_name(identifier: str) -> str:
     """Return the name at which the CA looks for a TXT value (RFC 8555, section 8.4)."""
     return CHALLENGE_PREFIX + identifier.removeprefix("*.")
@@ -257,3 +264,4 @@ ORDERS: Final = Records("order/", Order, field="order_id")
 SERIES: Final = Records("series/", Series)
 NAME_DELAYS: Final = Records("name-delay/", Delay)
 FETCHES: Final = Records("fetch/", Fetch)
+REVOCATIONS: Final = Records("revocation/", Revocation)

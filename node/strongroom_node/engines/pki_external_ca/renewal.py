@@ -9,7 +9,16 @@ from msgspec.structs import replace
 from strongroom_node.engines.pki_external_ca import challenges, order_store, timing
 from strongroom_node.engines.pki_external_ca.dns.delegation import find_manual_identifier
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
-from strongroom_node.engines.pki_external_ca.records import NAME_DELAYS, ORDERS, SERIES, Role, Series, hash_names
+from strongroom_node.engines.pki_external_ca.records import (
+    NAME_DELAYS,
+    ORDERS,
+    REVOCATIONS,
+    SERIES,
+    Order,
+    Role,
+    Series,
+    hash_names,
+)
 from strongroom_node.sdk.acme.limits import DAY_SECONDS, Delay
 from strongroom_node.sdk.acme.renewal_info import RenewalAdvice, poll_advice
 from strongroom_node.sdk.tasks import TaskType
@@ -108,19 +117,32 @@ async def _delete_series(engine: ExternalCAEngine, key: str, series: Series) -> 
 
 
 async def delete_finished_order(engine: ExternalCAEngine, order_id: str) -> float | None:
-    """Delete a finished order after its retention, or once its role and its TXT records are gone."""
+    """Delete a finished order after its retention, or once its role and its TXT records are gone.
+
+    The task runs again for a revocation that outlasts the order.
+    """
     now = engine.system.now()
     with engine.view.transaction() as tx:
         if (order := ORDERS.get(tx, order_id)) is None:
-            return None
-        if order.txt_records or find_role(tx, order.role_name, order.role_id) is not None:
-            if now < (deletion_time := timing.compute_deletion_time(order)):
-                return deletion_time
-            if (series := SERIES.get(tx, order.series_key)) is not None and series.order_ids[0] == order.id:
-                return now + DAY_SECONDS  # the clock may be ahead
-        order_store.delete_order(engine, tx, order)
+            if (revocation := REVOCATIONS.get(tx, order_id)) is not None and now < revocation.not_after:
+                return revocation.not_after
+            REVOCATIONS.put(tx, order_id, revocation, None)
+        elif due_time := _find_deletion_time(tx, order, now):
+            return due_time
+        else:
+            order_store.delete_order(engine, tx, order)
     await tx.commit()
-    return None
+    return None if order is None else now
+
+
+def _find_deletion_time(tx: Transaction, order: Order, now: float) -> float:
+    """Return when to check an order again, or 0 if it can be deleted."""
+    if order.txt_records or find_role(tx, order.role_name, order.role_id) is not None:
+        if now < (deletion_time := timing.compute_deletion_time(order)):
+            return deletion_time
+        if (series := SERIES.get(tx, order.series_key)) is not None and series.order_ids[0] == order.id:
+            return now + DAY_SECONDS  # the clock may be ahead
+    return 0.0
 
 
 TASKS: Final = (

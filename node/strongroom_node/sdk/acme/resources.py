@@ -47,6 +47,7 @@ class RenewalWindow(msgspec.Struct, frozen=True):
     end: Annotated[datetime, msgspec.Meta(tz=True)]
 
     def __post_init__(self) -> None:
+        """Reject an empty window, as RFC 9773 demands, and times that cannot be stored."""
         if not 0 < self.start.timestamp() < self.end.timestamp() < TIME_MAX:
             raise ValueError("not a valid window")
 

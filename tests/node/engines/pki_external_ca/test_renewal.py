@@ -253,3 +253,12 @@ async def test_deleting_a_role_deletes_its_keys(mount, order_id):
     assert await renewal.renew_series(mount.engine, key) is None
     assert await renewal.delete_finished_order(mount.engine, order_id) is None
     assert mount.engine.system.get_task(order_store.ORDER_TASK, order_id) is None
+
+
+async def test_revocation_of_a_deleted_role_is_kept_only_until_the_certificate_expires(mount, order_id):
+    await mount.call("update", f"role/web/order/{order_id}/revoke", reason="cessation_of_operation")
+    await mount.call("delete", "role/web")
+    await mount.run(89 * DAY)
+    assert mount.engine.view.list_page() == ["account/", "dns/", "revocation/"]
+    await mount.run(2 * DAY)
+    assert (mount.engine.view.list_page(), list_keys(mount.node, "lease/task")) == (["account/", "dns/"], [])
