@@ -169,8 +169,8 @@ def test_delegated_challenge_is_written_at_its_target(setup):
     setup.start_ca()
     setup.start_cluster(1, prefix=("unshare", "--mount", "sh", "-c", script, str(resolv_conf)))
     setup.configure()
-    setup.call("POST", "role/web", allowed_domains=zone.DELEGATING_ZONE)
-    setup.wait_for_certificate(setup.order(f"www.{zone.DELEGATING_ZONE}"))
+    setup.call("POST", "config/dns/rfc2136/knot", identifiers=f"*.acme.{ZONE}")
+    setup.wait_for_certificate(setup.order(zone.DELEGATED_NAME))
     wait_for(lambda: not zone.query_zone(zone.DELEGATION_TARGET))
 
 

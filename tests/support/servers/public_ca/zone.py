@@ -15,9 +15,9 @@ from support.servers.debian import Package
 from support.servers.server import stop
 
 ZONE = "example.test"
-DELEGATING_ZONE = "shop.test"
-"""Accepts no update, and delegates the challenge of `www` to `DELEGATION_TARGET`."""
-DELEGATION_TARGET = f"www.acme.{ZONE}"
+DELEGATED_NAME = f"shop.{ZONE}"
+DELEGATION_TARGET = f"shop.acme.{ZONE}"
+"""In the same zone, because Pebble leaves a CNAME to Knot, which follows none into another zone."""
 PRIMARY, SECONDARY = "127.0.0.2", "127.0.0.3"
 TSIG_KEY_NAME = "acme"
 TSIG_SECRET = "c2VjcmV0LW9mLXRoZS10ZXN0LXpvbmUtMDEyMzQ1Njc="
@@ -31,12 +31,7 @@ ns1 A {PRIMARY}
 ns2 A {SECONDARY}
 @ A 127.0.0.1
 * A 127.0.0.1
-"""
-_DELEGATING_ZONE_FILE = f"""$ORIGIN {DELEGATING_ZONE}.
-$TTL 1
-@ SOA ns1.{ZONE}. hostmaster 1 1 1 3600 1
-@ NS ns1.{ZONE}.
-_acme-challenge.www CNAME {DELEGATION_TARGET}.
+_acme-challenge.{DELEGATED_NAME}. CNAME {DELEGATION_TARGET}.
 """
 _KNOT_CONFIGURATION = f"""
 server:
@@ -69,8 +64,6 @@ zone:
     storage: {{folder}}
     acl: [update, replication]
     {{relation}}: peer
-  - domain: {DELEGATING_ZONE}
-    storage: {{folder}}
 """
 
 
@@ -103,7 +96,6 @@ def running_zone(knot: Package, folder: Path) -> Iterator[None]:
         for address, peer, relation in ((PRIMARY, SECONDARY, "notify"), (SECONDARY, PRIMARY, "master")):
             home = folder / f"knot{address[-1]}"
             home.mkdir()
-            (home / f"{DELEGATING_ZONE}.zone").write_text(_DELEGATING_ZONE_FILE)
             if address == PRIMARY:
                 (home / f"{ZONE}.zone").write_text(_ZONE_FILE)
             text = _KNOT_CONFIGURATION.format(folder=home, address=address, peer=peer, relation=relation)

@@ -65,6 +65,7 @@ async def test_wildcard_cname_is_no_delegation(mount):
     "target",
     [f"acme.{ZONE}", f"wwwacme.{ZONE}", NAME, f"_acme-challenge.{NAME}", rf"www\.acme.{ZONE}", f"*.acme.{ZONE}"],
 )
+@pytest.mark.guarantee(label="G72")
 async def test_cname_never_leads_to_a_write_outside_the_providers_identifiers(mount, target):
     await mount.call("update", PROVIDER, identifiers=[f"*.acme.{ZONE}", SHOP])
     mount.zone.cnames[RECORD] = target
