@@ -205,7 +205,10 @@ async def test_note_has_the_reason_that_a_login_does_not_tell_its_caller(node):
     await node.request("update", "sys/auth/approle", type="approle")
     for _ in range(2):
         await keep_failing(node, "update", "auth/approle/login", "", role_id="a", secret_id="b")
-    reason = "The user is locked out after too many failed logins."
+    reason = (
+        "The role or secret ID is invalid, or not known to be generated, and the client is locked out after too many"
+        " failed logins."
+    )
     assert await read_notes(node) == [("auth/approle/", f"permission denied: {reason}")]
 
 

@@ -12,6 +12,7 @@ from strongroom_node.auth.approle.secret_id_store import (
     consume_use,
     find_secret_id,
 )
+from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.login import Login, Renewal
@@ -68,10 +69,16 @@ def is_exempt_from_lockout(engine: AppRoleEngine, request: Request) -> bool:
         return True
     secret_id = str(request.get("secret_id", ""))
     # A locked-out caller's guesses are unlimited, so the duration of a lookup could reveal a custom secret ID.
-    if not _GENERATED_FORM.fullmatch(secret_id.strip()):
-        return False
-    _, secret_id_entry = _find_entry(engine, role, secret_id)
-    return secret_id_entry is not None and secret_id_entry.is_generated
+    if _GENERATED_FORM.fullmatch(secret_id.strip()):
+        _, secret_id_entry = _find_entry(engine, role, secret_id)
+        if secret_id_entry is not None and secret_id_entry.is_generated:
+            return True
+    note_failure(
+        "The role or secret ID is invalid, or not known to be generated, and the client is locked out after too many"
+        " failed logins.",
+        "Check the role ID, and generate a new secret ID, which passes the lockout.",
+    )
+    return False
 
 
 def _build_login_response(name: str, role: Role, secret_id_entry: SecretID | None, request: Request) -> Response:
