@@ -103,6 +103,7 @@ def test_missing_details_are_never_reported_as_healthy(vault, strongroom, public
 def test_unreachable_server_is_critical(strongroom):
     outcome = strongroom("operator", "health", VAULT_ADDR=f"http://127.0.0.1:{free_port()}")
     assert (outcome.code, "connection refused" in outcome.out.splitlines()[0]) == (4, True)
+    assert "systemctl status strongroom" in outcome.out
 
 
 def test_timeout_behind_a_node_that_responds_does_not_blame_the_address():

@@ -143,7 +143,8 @@ NO_RESPONSE: Final = ProblemType(
     "critical",
     "The request for the cluster's problems failed",
     'Check VAULT_ADDR and the load balancer. Then try each node with "strongroom operator health'
-    ' -address=NODE_ADDRESS" (needs read on sys/problems).',
+    f' -address=NODE_ADDRESS" (needs read on sys/problems). If a node does not respond, {commands.SHOW_SERVICE} on its'
+    " host shows why.",
     NODE_UNREACHABLE.alert,
 )
 
