@@ -538,11 +538,25 @@ async def test_lost_quorum_has_the_remedy_for_voters_of_an_older_release(tmp_pat
     async with running_raft_node(tmp_path) as node:
         monkeypatch.setattr(node.core, "build_leader_status", lambda: {"raft_voters": 3, "raft_reachable_voters": 1})
         monkeypatch.setattr(node.cluster.coordination, "list_voters", lambda: "abc")
+        monkeypatch.setattr(node.store.conditions, "read", lambda: NodeConditions(["reads_failing"]))
         node.store.peer_connections.rejection_log.unsupported_peers.add(peer)
         (entry,) = describe_public_problems(node.core)["problems"]
         monkeypatch.undo()
     assert entry["code"] == "quorum_lost"
     assert ("a release before" in entry["summary"], "stop all nodes" in entry["remedy"]) == (is_cause, is_cause)
+
+
+@pytest.mark.parametrize(("reachable", "code"), [(1, "quorum_lost"), (2, "no_active_node")])
+async def test_node_without_a_leader_reports_an_outage_only_once_its_reads_fail(tmp_path, monkeypatch, reachable, code):
+    async with running_raft_node(tmp_path) as node:
+        status = {"raft_voters": 3, "raft_reachable_voters": reachable}
+        monkeypatch.setattr(node.core, "build_leader_status", lambda: status)
+        monkeypatch.setattr(node.store.conditions, "read", NodeConditions)
+        assert describe_public_problems(node.core)["problems"] == []
+        monkeypatch.setattr(node.store.conditions, "read", lambda: NodeConditions(["reads_failing"]))
+        (entry,) = describe_public_problems(node.core)["problems"]
+        monkeypatch.undo()
+    assert entry["code"] == code
 
 
 async def test_public_list_quotes_why_auto_unseal_fails(tmp_path):

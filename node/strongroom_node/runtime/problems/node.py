@@ -247,6 +247,8 @@ def _list_public_problems(core: Core) -> list[Problem]:
     status = core.build_leader_status()
     voters = status.get("raft_voters", 0)
     reachable = status.get("raft_reachable_voters", 0)
+    if voters and conditions.can_read:  # it has just started or lost its leader, and requests still wait for one
+        return order_problems(problems)
     has_leader = conditions.can_read and core.cluster.log.leader is not None
     if voters and reachable <= voters // 2:
         problems.append(_report_lost_quorum(core.cluster, voters, reachable))
