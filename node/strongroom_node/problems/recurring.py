@@ -5,6 +5,7 @@ import threading
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from itertools import islice, pairwise
 from typing import Annotated, Final
 
 from msgspec import DecodeError, Meta, Struct, msgpack
@@ -19,8 +20,13 @@ SPAN_SECONDS_MIN: Final = 10
 """The errors of a failover end sooner."""
 SILENCE_SECONDS: Final = 15
 """An error has ended after this long, unless its client backs off."""
-BACKOFF_FACTOR: Final = 2.5
-"""An agent doubles its delay, with jitter."""
+BACKOFF_FACTOR: Final = 4
+"""An agent doubles its delay, and the attempts of two agents halve the gaps between them."""
+BACKOFF_SECONDS_MAX: Final = 330
+"""A little more than an agent's default `max_backoff`."""
+BACKOFF_COUNT_MIN: Final = 5
+"""An agent fails this often in its first minute. Such an error stays a note at longer intervals, until it ends."""
+_BACKOFF_GAPS: Final = 4
 
 ERRORS_MAX: Final = 256
 """The size of a node's table. Further errors are counted together, so that they evict none and still cause a note."""
@@ -31,7 +37,7 @@ NOTES_MAX: Final = 3
 RECURRING_ERROR: Final = ProblemType(
     "recurring_error",
     "note",
-    "{source} {count} times in the last minute{nodes}: {text}",
+    "{source} {frequency}{nodes}: {text}",
     'To see the whole error and its caller, run "strongroom monitor -log-level=debug -address=NODE_ADDRESS" (needs read'
     " on sys/monitor).",
     None,
@@ -80,18 +86,40 @@ class _History:
     since: int
     counts: deque[list[int]] = field(default_factory=lambda: deque(maxlen=WINDOW_SECONDS))
     """Pairs of a Unix second and its number of errors, oldest first."""
+    is_retried: bool = False
+    """Whether requests have failed `BACKOFF_COUNT_MIN` times in a minute, and the error has not ended since."""
+
+    def add(self, now: int, count: int) -> None:
+        if self.counts and self.counts[-1][0] == now:
+            self.counts[-1][1] += count
+            return
+        is_new = not self.counts or self._has_ended(now)
+        self.counts.append([now, count])
+        if is_new or self.error.is_common or self.error.is_logged:
+            self.is_retried = False
+        elif not self.is_retried:
+            total, span_seconds = self._measure_window(now)
+            self.is_retried = total >= BACKOFF_COUNT_MIN and span_seconds > SPAN_SECONDS_MIN
 
     def summarize(self, now: int) -> RecurringError | None:
+        total, span_seconds = self._measure_window(now)
+        count_min = COMMON_COUNT_MIN if self.error.is_common else COUNT_MIN
+        is_recurring = self.is_retried or (total >= count_min and span_seconds > SPAN_SECONDS_MIN)
+        return RecurringError(self.error, total, self.since) if is_recurring and not self._has_ended(now) else None
+
+    def is_current(self, now: int) -> bool:
+        age_seconds = now - self.counts[-1][0]
+        return age_seconds >= 0 and (age_seconds < WINDOW_SECONDS or (self.is_retried and not self._has_ended(now)))
+
+    def _measure_window(self, now: int) -> tuple[int, int]:
+        """Return the number of errors in the last minute, and the seconds between the first and the last of them."""
         recent = [(second, count) for second, count in self.counts if now - second < WINDOW_SECONDS]
-        total = sum(count for _, count in recent)
-        if total < (COMMON_COUNT_MIN if self.error.is_common else COUNT_MIN):
-            return None
-        last = recent[-1][0]
-        if last - recent[0][0] <= SPAN_SECONDS_MIN:
-            return None
-        latest_gap = last - recent[-2][0]
-        has_ended = now - last > max(SILENCE_SECONDS, BACKOFF_FACTOR * latest_gap)
-        return None if has_ended else RecurringError(self.error, total, self.since)
+        return sum(count for _, count in recent), recent[-1][0] - recent[0][0] if recent else 0
+
+    def _has_ended(self, now: int) -> bool:
+        latest_pairs = islice(pairwise(reversed(self.counts)), _BACKOFF_GAPS)
+        gap_seconds = max((later[0] - earlier[0] for later, earlier in latest_pairs), default=0)
+        return now - self.counts[-1][0] > min(max(SILENCE_SECONDS, BACKOFF_FACTOR * gap_seconds), BACKOFF_SECONDS_MAX)
 
 
 class RecentErrors:
@@ -114,10 +142,7 @@ class RecentErrors:
                 key = error.key
             history = self._histories.get(key) or self._histories.setdefault(key, _History(error, now))
             history.error = error
-            if history.counts and history.counts[-1][0] == now:
-                history.counts[-1][1] += count
-            else:
-                history.counts.append([now, count])
+            history.add(now, count)
 
     def list_recurring(self) -> list[RecurringError]:
         """Return the errors that keep recurring, the most frequent first."""
@@ -128,11 +153,11 @@ class RecentErrors:
         return sorted(errors, key=lambda error: -error.count)[:REPORTED_MAX]
 
     def _expire(self, now: int) -> None:
-        """Delete the errors of earlier minutes, and those from before the clock was set back."""
+        """Delete the errors that have ended in earlier minutes, and those from before the clock was set back."""
         if now != self._expired_at:
             self._expired_at = now
             histories = list(self._histories.items())
-            self._histories = {key: each for key, each in histories if 0 <= now - each.counts[-1][0] < WINDOW_SECONDS}
+            self._histories = {key: each for key, each in histories if each.is_current(now)}
 
 
 def encode_errors(errors: list[RecurringError]) -> bytes | None:
@@ -168,13 +193,14 @@ def build_notes(
 def _build_note(by_node: dict[str, RecurringError]) -> Problem:
     node_id = max(by_node, key=lambda node_id: by_node[node_id].count)
     error = by_node[node_id].error
+    count = sum(each.count for each in by_node.values())
     return RECURRING_ERROR.report(
         node=node_id,
         mount=error.mount,
         subject=error.key[1],
         since=min(each.since for each in by_node.values()),
         source="Logged" if error.is_logged else "Requests failed",
-        count=sum(each.count for each in by_node.values()),
+        frequency=f"{count} times in the last minute" if count >= COUNT_MIN else "at long intervals",
         nodes=f", on {len(by_node)} nodes" if len(by_node) > 1 else "",
         text=error.text,
     )

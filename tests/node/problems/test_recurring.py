@@ -78,6 +78,31 @@ def test_error_is_reported_only_while_it_keeps_recurring(error, seconds, now, co
     assert list_recurring([(second, error) for second in seconds], now) == ([(error.text, count)] if count else [])
 
 
+TWO_AGENTS = [0, 2, 6, 7, 8, 16, 30, 37, 51, 91, 97, 170, 215, 330, 450, 630, 750]
+
+
+def test_error_stays_a_note_while_agents_back_off():
+    for now in range(16, 750 + 331, 5):
+        assert list_recurring([(second, ERROR) for second in TWO_AGENTS if second <= now], now), now
+    (note,) = build_notes({"one": [RecurringError(ERROR, 0, 7)]}, may_see=lambda _: True)
+    assert note.summary == "Requests failed at long intervals: it broke"
+
+
+@pytest.mark.parametrize(
+    ("error", "seconds", "now"),
+    [
+        pytest.param(ERROR, TWO_AGENTS, 750 + 331, id="the next attempt is overdue"),
+        pytest.param(ERROR, [*TWO_AGENTS, *range(751, 756)], 771, id="the client has stopped backing off"),
+        pytest.param(ERROR, [*range(20), 50, 90], 90, id="an occasional error after an outage"),
+        pytest.param(ERROR, [0, 15, 30, 45, 100], 100, id="never five in a minute"),
+        pytest.param(DENIAL, TWO_AGENTS, 750, id="denials"),
+        pytest.param(QuotedError("it broke", is_logged=True), TWO_AGENTS, 750, id="log lines"),
+    ],
+)
+def test_other_errors_at_long_intervals_are_no_note(error, seconds, now):
+    assert list_recurring([(second, error) for second in seconds], now) == []
+
+
 def test_numbers_do_not_distinguish_errors():
     events = [(second, QuotedError(f"index {second} failed")) for second in (0, 6, 12)]
     assert list_recurring(events, 12) == [("index 12 failed", 3)]
@@ -177,7 +202,7 @@ async def test_rate_limit_is_one_note_without_the_paths(node):
         node.time += 6
         await node.expect_error("read", f"kv/{name}")
     assert await read_notes(node) == [("kv/", "request path ... rate limit quota exceeded")]
-    node.time += 16
+    node.time += 4 * 6 + 1
     assert await read_notes(node) == []
 
 
