@@ -247,12 +247,11 @@ def _list_public_problems(core: Core) -> list[Problem]:
     status = core.build_leader_status()
     voters = status.get("raft_voters", 0)
     reachable = status.get("raft_reachable_voters", 0)
-    if voters and conditions.can_read:  # it has just started or lost its leader, and requests still wait for one
-        return order_problems(problems)
-    has_leader = conditions.can_read and core.cluster.log.leader is not None
-    if voters and reachable <= voters // 2:
+    # A Raft node that has just started or lost its leader lets requests wait for one, until its reads fail.
+    is_serving = conditions.can_read and (voters > 0 or core.cluster.log.leader is not None)
+    if not is_serving and voters and reachable <= voters // 2:
         problems.append(_report_lost_quorum(core.cluster, voters, reachable))
-    elif (voters or not has_leader) and Condition.QUARANTINED not in conditions:
+    elif not is_serving and Condition.QUARANTINED not in conditions:
         problems.append(_report_no_active_node(core.cluster, voters, reachable))
     else:
         # A sick leader without a successor may fail `sys/problems`, and a load balancer sends it no requests.
