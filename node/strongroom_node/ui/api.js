@@ -1,6 +1,7 @@
-// Every request to the server, and its errors.
+// Every request to the server, its errors and its warnings.
 
 import { currentNamespace, encodePath } from "./router.js";
+import { addWarnings } from "./warnings.js";
 
 const TIMEOUT_MS = 95_000; // just above the server's default max_request_duration
 const CAPABILITY_PATHS_MAX = 1000;
@@ -8,8 +9,10 @@ const APPROVAL_HEADER = "X-Strongroom-Approval";
 const APPROVAL_REQUIRED = 428;
 /** Matches the denial of a request that lacks second factors, and captures their hints. */
 export const MFA_REQUIRED = /this path requires MFA; send (.+) in X-Vault-MFA/;
-/** The option of a request that the user did not choose to send, such as a poll. It never prompts for an approval. */
+/** The option of a request that the user did not choose to send, such as a poll. It prompts for no approval, and shows no warning. */
 export const PREVIEW = Object.freeze({ isPreview: true });
+/** The option of a report or a plan, which draws the response's warnings beside the result that they qualify. */
+export const OWN_WARNINGS = Object.freeze({ ownWarnings: /.*/s });
 
 let token = "";
 let approvalHandler = null;
@@ -72,6 +75,9 @@ export function formatURL({ method, path, query }) {
  *
  * If a control group holds the request, the user can wait for its approval (see approval_wait.js). With `isPreview`, which
  * marks a request that the user did not choose to send, it throws ApprovalError at once.
+ *
+ * The response's warnings appear in the status region, except what matches the pattern `ownWarnings`, which the
+ * page says itself. A response without a body has all its warnings in one text.
  */
 export async function send(request) {
 	const namespace = request.namespace ?? currentNamespace();
@@ -79,7 +85,8 @@ export async function send(request) {
 	async function attempt(options) {
 		const { response, text, file } = await transmit({ ...request, namespace, ...options });
 		const body = file ? { data: { file } } : decodeResponse(request, response, text);
-		return { body, isHeld: response.headers.has(APPROVAL_HEADER) };
+		const isHeld = response.headers.has(APPROVAL_HEADER);
+		return { body: isHeld ? body : reportWarnings(request, body), isHeld };
 	}
 	const submit = (options) =>
 		attempt(options).catch((denial) => {
@@ -100,6 +107,14 @@ export async function send(request) {
 	return prompts.waitForApproval(hold);
 }
 
+function reportWarnings(request, body) {
+	// The warning of a login that needs MFA only tells an API client which request comes next.
+	if (!body?.warnings || request.isPreview || body.auth?.mfa_requirement) return body;
+	const texts = body.warnings.map((text) => text.replace(request.ownWarnings ?? "", "")).filter(Boolean);
+	addWarnings(texts, isReadRequest(request));
+	return body;
+}
+
 /** @returns {HeldRequest} */
 function describeHeld(request, namespace, { wrap_info: { accessor, token: wrappingToken } }) {
 	const requesterToken = request.token ?? token; // a logout withdraws the request too
@@ -109,7 +124,7 @@ function describeHeld(request, namespace, { wrap_info: { accessor, token: wrappi
 		namespace,
 		async run() {
 			const { response, text } = await post("sys/wrapping/unwrap", { token: wrappingToken });
-			return decodeResponse(request, response, text);
+			return reportWarnings(request, decodeResponse(request, response, text));
 		},
 		// A request that is left behind only expires.
 		withdraw: () =>
@@ -183,8 +198,8 @@ export async function list(path, query, signal, { isPreview = false } = {}) {
 	return { keys: [], key_info: {}, ...(await send({ method: "LIST", path, query, signal, isPreview }))?.data };
 }
 
-export const write = (path, body = {}, signal, { isPreview = false } = {}) =>
-	send({ method: "POST", path, body, signal, isPreview });
+export const write = (path, body = {}, signal, { isPreview = false, ownWarnings = null } = {}) =>
+	send({ method: "POST", path, body, signal, isPreview, ownWarnings });
 export const remove = (path) => send({ method: "DELETE", path });
 
 /**

@@ -11,6 +11,7 @@ import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
 import {
 	announce,
+	clearMessage,
 	clearStatus,
 	isUndoKey,
 	isUndoOnPage,
@@ -144,7 +145,7 @@ async function leavePage(state, { oldURL = location.href, newURL = location.href
 		closeDialog(); // a job may be waiting for a confirmation
 		announce("The other namespace opens when the change in progress has finished.", "info");
 		await waitForJobs();
-		clearStatus();
+		clearMessage();
 		history.replaceState(null, "", newURL);
 	}
 	const question = findQuestion(state.page);
@@ -193,7 +194,7 @@ async function loadPage(state, signal) {
 	if (session.seal?.on_hold) refreshSeal().then(redraw, () => {});
 	if (state.namespace !== namespace) {
 		state.namespace = null;
-		clearStatus(); // an undo would now write to this namespace
+		clearMessage(); // an undo would now write to this namespace
 		refreshNamespaces().then(redraw, () => {});
 		await loadCatalog(CATALOG_PATHS);
 		state.namespace = namespace;

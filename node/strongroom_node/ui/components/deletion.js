@@ -1,10 +1,13 @@
 // The dialog that deletes a secret, a mount or a namespace. It says whether the server keeps the item in its trash.
 
-import { loadCapabilities, PREVIEW, read, remove, send } from "../api.js";
+import { loadCapabilities, PREVIEW, read, send } from "../api.js";
 import { formatDuration } from "../format.js";
 import { h } from "../render.js";
 import { Field } from "./basics.js";
 import { confirmAction, IRREVERSIBLE } from "./dialog.js";
+
+// The dialog has said this, and an erasure makes it untrue.
+const TRASH_WARNING = /^.* (stays in the trash for|is erased permanently).*/;
 
 /** Return the server's undo window in seconds, or null if it is unknown. */
 const loadUndoWindow = () =>
@@ -26,16 +29,17 @@ const describeStay = (seconds) =>
  */
 export async function confirmDeletion({ path, restoreHint, erase, canErase, ...options }) {
 	const [seconds, can] = await Promise.all([loadUndoWindow(), loadCapabilities([erase.path])]);
-	const state = { shouldErase: false, isDeleted: false, isErased: seconds === 0, warnings: [] };
+	const state = { shouldErase: false, isDeleted: false, isErased: seconds === 0 };
 	async function run() {
 		const { shouldErase } = state;
-		if (!state.isDeleted) await remove(path); // a retry must not delete what has taken the name since
+		// A retry must not delete what has taken the name since.
+		if (!state.isDeleted) await send({ method: "DELETE", path, ownWarnings: TRASH_WARNING });
 		state.isDeleted = true;
 		if (!shouldErase) return;
 		const response = await send({ method: "DELETE", ...erase }).catch((error) => {
 			throw new Error(`It was deleted, but not erased: ${error.message}`, { cause: error });
 		});
-		Object.assign(state, { isErased: true, warnings: response.warnings ?? [] });
+		Object.assign(state, { isErased: true, isDeferred: Boolean(response.warnings) });
 	}
 	const outcome = () =>
 		seconds === 0 || state.shouldErase ? IRREVERSIBLE : [describeStay(seconds), seconds && [" ", restoreHint]];
@@ -51,7 +55,7 @@ export async function confirmDeletion({ path, restoreHint, erase, canErase, ...o
 		});
 	await confirmAction({ ...options, outcome, fields, run });
 	if (!state.isDeleted) return null;
-	if (state.warnings.length) return `Note: ${state.warnings.join("; ")}.`;
+	if (state.isDeferred) return "It is not erased yet.";
 	return state.isErased ? "It is erased permanently." : describeStay(seconds);
 }
 

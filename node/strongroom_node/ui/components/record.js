@@ -203,7 +203,7 @@ export const listSecretValues = (body, fields) =>
 		.filter(([name]) => findField([...fields, ...ENVELOPE_FIELDS], name)?.isSecret)
 		.map(([name, value]) => ({ label: formatLabel(`the ${name}`).slice(4), value }));
 
-/** Draw a whole response: its warnings, data, lease and token. */
+/** Draw a whole response: its data, lease and token. */
 export function Result(body, fields) {
 	const { lease_id, lease_duration, renewable } = body;
 	const data = {
@@ -212,8 +212,5 @@ export function Result(body, fields) {
 		...body.wrap_info,
 		...(lease_id && { lease_id, lease_duration, renewable }),
 	};
-	return [
-		body.warnings?.map((warning) => Notice("warning", warning)),
-		isEmpty(data) ? Notice("ok", "The request succeeded.") : Record(data, [...fields, ...ENVELOPE_FIELDS]),
-	];
+	return isEmpty(data) ? Notice("ok", "The request succeeded.") : Record(data, [...fields, ...ENVELOPE_FIELDS]);
 }

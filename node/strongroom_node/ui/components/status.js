@@ -1,7 +1,9 @@
-// The one status region, which announces each change and offers to undo it.
+// The one status region, which announces each change, offers to undo it, and shows the server's warnings.
 
+import { formatTimesIn } from "../format.js";
 import { h, redraw } from "../render.js";
 import { currentRoute, reload } from "../router.js";
+import { dismissWarnings, leaveWarnings, listWarnings } from "../warnings.js";
 import { Button, Icon } from "./basics.js";
 
 const MESSAGE_MS = 4000;
@@ -22,10 +24,6 @@ export function announce(text, tone = "ok", pending = null) {
 	if (tone === "ok") setTimeout(() => remove(message), MESSAGE_MS);
 }
 
-/** Report a completed change, with the server's warnings about it. */
-export const announceResult = (text, warnings) =>
-	announce([text, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "ok");
-
 function identifyPage() {
 	const { path, query } = currentRoute();
 	return `${path}?${query.view ?? ""}&${query.edit ?? ""}`;
@@ -38,6 +36,7 @@ function remove(message) {
 
 /** Remove the messages of the page that has closed. The shell calls this whenever it opens a route. */
 export function leaveStatus() {
+	leaveWarnings(identifyPage());
 	for (const message of [current?.pending, current]) {
 		if (!message || message.home === identifyPage()) continue;
 		// A change may open one other page: its result, or the folder or list of a deleted item.
@@ -77,7 +76,13 @@ export const isUndoOnPage = () => isItemPage(findOffer());
 export const isUndoKey = (event) =>
 	event.key === "z" && (event.ctrlKey || event.metaKey) && !event.shiftKey && !event.altKey;
 
-export const clearStatus = () => show(null);
+/** Remove the message and its offer to undo. The server's warnings stay. */
+export const clearMessage = () => show(null);
+
+export function clearStatus() {
+	dismissWarnings();
+	clearMessage();
+}
 
 /** Undo the last change, if there is one. */
 export async function undoLast() {
@@ -122,7 +127,21 @@ export async function copyText(text, what) {
 	return isCopied;
 }
 
-/** Draw the current message. `hasShortcut` says whether the keyboard shortcut would undo the change now. */
+const Warnings = (texts) =>
+	texts.length > 0 &&
+	h(
+		"div",
+		{ class: "toast warning", key: "warnings" },
+		Icon("warning"),
+		h(
+			"div",
+			{ class: "warnings", tabindex: 0 },
+			texts.map((text) => h("p", null, " ", formatTimesIn(text))),
+		),
+		Button({ kind: "quiet", icon: "close", label: "Dismiss the warnings", onclick: dismissWarnings }),
+	);
+
+/** Draw the current message and the warnings. `hasShortcut` says whether the keyboard shortcut would undo the change now. */
 export function StatusRegion({ hasShortcut = false } = {}) {
 	return h(
 		"div",
@@ -141,5 +160,6 @@ export function StatusRegion({ hasShortcut = false } = {}) {
 					),
 				Button({ kind: "quiet", icon: "close", label: "Dismiss", onclick: () => show(current.pending) }),
 			),
+		Warnings(listWarnings()),
 	);
 }

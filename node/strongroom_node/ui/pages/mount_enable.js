@@ -123,9 +123,9 @@ function openForm(page, isAuth, type, [title, summary]) {
 	}
 	async function submit(changes) {
 		const request = buildRequest(changes);
-		const { warnings } = await send(request);
+		await send(request);
 		await refreshMounts();
-		announce([`Enabled ${request.mountPath}.`, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "ok");
+		announce(`Enabled ${request.mountPath}.`);
 		// Every other auth method must be configured before a person can use it.
 		if (page.query.for === "person" && type === "userpass") navigate("identity/entity", { mount: request.mountPath });
 		else navigate(request.mountPath);

@@ -1,6 +1,6 @@
 // The dialogs that approve, deny and withdraw a request.
 
-import { loadCapabilities, send, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, send, write } from "../../api.js";
 import { Factors, REASON_CHARACTERS_MAX } from "../../components/approval.js";
 import { Muted } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
@@ -81,7 +81,7 @@ export async function approve(listed) {
 	const request = canRead ? (await send({ method: "POST", path, body, isExact: true })).data : listed;
 	async function run() {
 		const proof = request.require_passkey && { mfa_payload: await signApproval(listed.accessor) };
-		const { data, warnings } = await write(`${BASE}authorize`, { ...body, ...proof });
+		const { data, warnings } = await write(`${BASE}authorize`, { ...body, ...proof }, null, OWN_WARNINGS);
 		if (warnings?.length) throw new Error(warnings.join("\n"));
 		announce(data.approved ? "Approved. The request can run now." : "Approved. The request needs further approvals.");
 	}

@@ -1,6 +1,6 @@
 // Audit entries: filtering, the table and the CSV file.
 
-import { write } from "../../api.js";
+import { OWN_WARNINGS, write } from "../../api.js";
 import { Badge, Button } from "../../components/basics.js";
 import { downloadCSV } from "../../components/files.js";
 import { announce } from "../../components/status.js";
@@ -51,7 +51,7 @@ const mergeSteps = (entries) =>
  */
 export async function findEntries({ path, from, caller, result }, { after, signal, isBulk }) {
 	const limit = isBulk || caller || result ? STEP_ENTRIES_MAX : undefined;
-	const { data, warnings } = await write(FIND, { path, from, after, limit }, signal);
+	const { data, warnings } = await write(FIND, { path, from, after, limit }, signal, OWN_WARNINGS);
 	await loadNodeNames([...data.nodes, ...(data.uncovered ?? [])].map((node) => node.node_id));
 	const isByCaller = (entry) =>
 		[entry.caller, entry.display_name, entry.entity_id, entry.remote_address].some((text) =>

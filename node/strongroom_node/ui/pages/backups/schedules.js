@@ -46,7 +46,7 @@ function editSchedule(state, schedule) {
 		const name = form.name.trim();
 		if (!schedule && state.schedules.some((other) => other.name === name))
 			throw new Error(`A schedule named ${name} already exists.`);
-		const response = await write(CONFIG + name, {
+		await write(CONFIG + name, {
 			interval: interval.value,
 			retain: Number(form.retain),
 			archive_log: Boolean(form.archive_log),
@@ -54,10 +54,7 @@ function editSchedule(state, schedule) {
 		});
 		await state.refresh();
 		close();
-		const text = schedule
-			? `Saved the schedule ${name}.`
-			: `Added the schedule ${name}. Its first snapshot starts now.`;
-		announce([text, ...(response?.warnings ?? []).map((warning) => `Warning: ${warning}.`)].join(" "));
+		announce(schedule ? `Saved the schedule ${name}.` : `Added the schedule ${name}. Its first snapshot starts now.`);
 	}
 	const describeRetention = () =>
 		schedule && Number(form.retain) < config.retain

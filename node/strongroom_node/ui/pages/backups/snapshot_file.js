@@ -59,10 +59,9 @@ async function verifyFile(state, local, file, signal) {
 
 async function restoreFile(chosen, isForced) {
 	const { file, exact } = chosen;
-	let warnings = [];
 	async function run() {
 		try {
-			warnings = (await upload(isForced ? FORCE : SNAPSHOT, file, undefined, { exact: exact || null })).warnings ?? [];
+			await upload(isForced ? FORCE : SNAPSHOT, file, undefined, { exact: exact || null });
 		} catch (error) {
 			// Another cluster's snapshot passes the verification if both use the same seal.
 			if (isForced || !error.message.includes("use snapshot-force")) throw error;
@@ -77,7 +76,7 @@ async function restoreFile(chosen, isForced) {
 		run,
 	});
 	if (!isConfirmed || (chosen.rejection && !isForced)) return;
-	announce([`Restored ${file.name}.`, ...warnings].join(" "), warnings.length ? "warning" : "ok");
+	announce(`Restored ${file.name}.`);
 	await refreshSeal();
 	reload();
 }

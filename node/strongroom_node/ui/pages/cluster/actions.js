@@ -44,13 +44,12 @@ async function removePeer(node) {
 	const { id, name } = node;
 	const text = `${name} stops serving, and can rejoin only with an empty storage directory. ${describeRemoval(node)}`;
 	const typedName = name.replace(/…$/, ""); // of a shortened UUID
-	let warning = "";
-	const run = async () => (warning = (await write(REMOVE_PEER, { server_id: id })).warnings?.[0]);
+	// The only warning is that the node was no member.
+	const run = async () => (await write(REMOVE_PEER, { server_id: id })).warnings || announce(`Removed ${name}.`);
 	if (
 		!(await confirmAction({ title: `Remove ${name} from the cluster?`, text, action: "Remove", name: typedName, run }))
 	)
 		return;
-	announce(warning || `Removed ${name}.`, warning ? "warning" : "ok");
 	await poll();
 }
 

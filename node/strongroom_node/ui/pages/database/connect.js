@@ -88,11 +88,11 @@ export function openConnect(page, isFirst) {
 		const name = state.name.trim();
 		if ((await loadCapabilities([request.path]))(request.path, "read"))
 			await requireUnchanged(() => read(request.path), null, name);
-		const { warnings } = await send(request).catch((error) => {
+		await send(request).catch((error) => {
 			throw Object.assign(error, { message: error.message.replace(VAULT_PREFIX, "The connection was not saved: ") });
 		});
 		state.isSaved = true;
-		announce([`Connected to ${name}.`, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "ok");
+		announce(`Connected to ${name}.`);
 		const next = `${mount.path}roles/{name}`;
 		if (can(next, "create")) navigate(next, { connection: name, view: isFirst ? "setup" : null });
 		else navigate(mount.path);

@@ -1,7 +1,7 @@
 // Generate a database user, and renew or revoke its lease. Opening the page generates nothing.
 
 import { loadCapabilities, send, write } from "../../api.js";
-import { Badge, Button, Notice } from "../../components/basics.js";
+import { Badge, Button } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { JobForm } from "../../components/job_form.js";
 import { Failure, Page, Section } from "../../components/page.js";
@@ -33,7 +33,6 @@ async function generate({ request, role, connection }) {
 	return {
 		id,
 		data,
-		warnings: response.warnings,
 		url: connection && formatConnectionString(connection, role, data),
 		expiresAt: computeExpiry(response),
 		canRenew: renewable && can(RENEW, "update"),
@@ -44,8 +43,7 @@ async function generate({ request, role, connection }) {
 async function renew(lease) {
 	const response = await write(RENEW, { lease_id: lease.id });
 	lease.expiresAt = computeExpiry(response);
-	const text = [`Renewed for ${formatSpan(response.lease_duration)}.`, ...(response.warnings ?? [])].join(" ");
-	announce(text, response.warnings?.length ? "warning" : "ok");
+	announce(`Renewed for ${formatSpan(response.lease_duration)}.`);
 }
 
 function confirmRevocation(state) {
@@ -70,7 +68,6 @@ function Lease(state) {
 	];
 	return Section(
 		{ title: "Credentials", actions },
-		lease.warnings?.map((warning) => Notice("warning", warning)),
 		seconds > 0 && state.once.view(),
 		Properties([
 			["Username", Value("username", username, {})],

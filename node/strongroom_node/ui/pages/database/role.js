@@ -17,7 +17,8 @@ import { allowsRole, readIfAllowed, SETUP_STEPS } from "./common.js";
 import { findProduct } from "./products.js";
 
 const CUSTOM = "Custom statements";
-const ACL_WARNING = /^GRANT \.\.\. ON ALL TABLES[^;]*$/; // the preset's help states this limit
+const ACL_WARNING = "GRANT ... ON ALL TABLES[^;]*;? ?"; // the preset's help states this limit
+const NOT_ALLOWED_WARNING = "allowed_roles of the connection [^;]*;? ?"; // the next request adds the role
 
 const listPresets = (state) => findProduct(state.connection)?.presets ?? [];
 const getPreset = (state) => listPresets(state).find(({ title }) => title === state.access);
@@ -79,16 +80,13 @@ async function saveRole({ mount, signal }, state) {
 	// The write replaces the list, which may have grown since the page opened.
 	state.connection = await readIfAllowed(`${mount.path}config/${state.connectionName}`, signal);
 	const [create, allow] = buildRequests(mount, state);
-	const { warnings } = await runWithRollback(async (onFailure) => {
-		const response = await send(create);
+	const expected = [getPreset(state) && ACL_WARNING, allow && NOT_ALLOWED_WARNING].filter(Boolean);
+	await runWithRollback(async (onFailure) => {
+		await send({ ...create, ownWarnings: new RegExp(expected.join("|"), "g") });
 		if (isReadable) onFailure("role", () => remove(path));
 		if (allow) await send(allow);
-		return response;
 	});
-	const shown = (warnings ?? [])
-		.flatMap((text) => text.split("; "))
-		.filter((text) => !(getPreset(state) && ACL_WARNING.test(text)) && !(allow && text.includes("allowed_roles")));
-	announce([`Created ${name}.`, ...shown].join(" "), shown.length ? "warning" : "ok");
+	announce(`Created ${name}.`);
 }
 
 function Fields(page, state, names) {

@@ -1,6 +1,6 @@
 // The mounts that may use a key.
 
-import { loadCapabilities, remove, send, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, remove, send, write } from "../../api.js";
 import { catalog } from "../../catalog.js";
 import { Button, Icon, Muted, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
@@ -19,7 +19,7 @@ const formatGrantPath = (key, mountPath) => `${key.path}/grants/${mountPath.slic
 
 /** Return a key's `grants`, and the mounts that the token can grant it to. `isStale` marks a grant without effect. */
 export async function loadGrants(key, signal) {
-	const response = await send({ method: "LIST", path: `${key.path}/grants`, signal });
+	const response = await send({ method: "LIST", path: `${key.path}/grants`, signal, ...OWN_WARNINGS });
 	const paths = response?.data.keys ?? [];
 	const stale = response?.warnings?.[0].split(": ").at(-1).split(", ") ?? [];
 	const mounts = catalog.mounts.filter(({ type }) => type in USES);

@@ -6,7 +6,7 @@ import { confirmAction } from "../../components/dialog.js";
 import { openNameList } from "../../components/name_list.js";
 import { Empty, Page } from "../../components/page.js";
 import { Cell, findField } from "../../components/record.js";
-import { announceResult } from "../../components/status.js";
+import { announce } from "../../components/status.js";
 import { formatCLI } from "../../copy_as.js";
 import { formatLabel, pluralize } from "../../format.js";
 import { fillTemplate } from "../../openapi.js";
@@ -82,15 +82,13 @@ async function deleteSelected({ endpoint, values }, selection, names) {
 	const total = selection.size;
 	const count = pluralize(total, formatNoun(endpoint), "items");
 	async function run() {
-		const warnings = [];
 		for (const name of [...selection]) {
-			const response = await remove(formatItemPath(endpoint.item, values, name)).catch((error) => {
+			await remove(formatItemPath(endpoint.item, values, name)).catch((error) => {
 				throw new Error(`Deleted ${total - selection.size} of ${total}. ${name} was not deleted: ${error.message}`);
 			});
-			warnings.push(...(response.warnings ?? []));
 			selection.delete(name);
 		}
-		announceResult(`Deleted ${count}.`, warnings);
+		announce(`Deleted ${count}.`);
 	}
 	const text = `${names.join(", ")} will be deleted, with everything that depends on ${total > 1 ? "them" : "it"}.`;
 	await confirmAction({ title: `Delete ${count}?`, text, action: "Delete", name: "delete", run });

@@ -5,7 +5,7 @@ import { Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Record } from "../../components/record.js";
-import { announceResult } from "../../components/status.js";
+import { announce } from "../../components/status.js";
 import { isObject } from "../../diff.js";
 import { isEmpty } from "../../field_values.js";
 import { fillTemplate, listRelated } from "../../openapi.js";
@@ -178,7 +178,7 @@ async function confirmDeletion({ endpoint, values, mount }, { path, name, data, 
 	const effect = describeEndedAccess(endpoint, mount.path);
 	const isReversible = canCreate && isRestorable(endpoint, data, related, mount.path);
 	async function run() {
-		if (!isReversible) return remove(path).then(({ warnings }) => announceResult(`Deleted ${name}.`, warnings));
+		if (!isReversible) return remove(path).then(() => announce(`Deleted ${name}.`));
 		const readValues = async () => pickWritable(await readRecord(endpoint, path), endpoint.fields);
 		const before = await readValues();
 		await remove(path);

@@ -1,6 +1,6 @@
 // Enroll an authenticator app: show the QR code once, and test a passcode.
 
-import { loadCapabilities, send, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, send, write } from "../../api.js";
 import { Button } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { JobForm, TextField } from "../../components/job_form.js";
@@ -21,7 +21,7 @@ export async function enroll(methodID, person) {
 	const body = { method_id: methodID, entity_id: person?.id };
 	const namespace = currentNamespace(); // navigating closes the dialog, perhaps in another namespace
 	const can = await loadCapabilities([`${prefix}verify`, `${TOTP}admin-destroy`]);
-	const { data, warnings } = await write(`${prefix}generate`, body);
+	const { data, warnings } = await write(`${prefix}generate`, body, null, OWN_WARNINGS);
 	if (!data) throw new Error(warnings.join("\n"));
 	const canTest = can(`${prefix}verify`, "update");
 	const state = { passcode: "" };

@@ -14,8 +14,8 @@ import { namesIssuer, parseCertificate } from "./x509.js";
 async function confirmRevocation(certificate, request) {
 	const name = formatCertificateName(certificate);
 	async function run() {
-		const { warnings } = await send(request);
-		announce(warnings?.join(" ") || `Revoked ${name}.`, warnings?.length ? "warning" : "ok");
+		// A certificate that has just expired gets only a warning.
+		if ((await send(request)).data) announce(`Revoked ${name}.`);
 	}
 	const subject = certificate.isCA ? "this CA and every certificate that it issued" : "this certificate";
 	const text = `Clients that check the CRL or OCSP will reject ${subject}.`;

@@ -68,7 +68,10 @@ export async function loadCAOptions({ mount, can, signal }) {
 	};
 }
 
-const buildRequest = (label, path, body) => ({ label, method: "POST", path, body });
+// A root has no use for the URLs of its issuer, and the form has asked about them.
+const MISSING_URLS = /^.*authority information access.*/is;
+
+const buildRequest = (label, path, body) => ({ label, method: "POST", path, body, ownWarnings: MISSING_URLS });
 
 function buildURLs(mount, address) {
 	const path = encodePath([currentNamespace(), mount.path].filter(Boolean).join("/"));
@@ -109,9 +112,9 @@ export function planCA(mount, options, { kind, name, seconds, keyType, reference
 
 /** Import the certificate that was issued for the mount's CSR. */
 export const setSigned = (mount, certificate) =>
-	send({ method: "POST", path: `${mount.path}intermediate/set-signed`, body: { certificate } });
+	send(buildRequest("Import", `${mount.path}intermediate/set-signed`, { certificate }));
 
-/** Send the requests of a plan. Return the `warnings`, and the `csr` if another CA still has to sign it. */
+/** Send the requests of a plan. Return the CSR if another CA still has to sign it. */
 export function createCA(mount, plan) {
 	return runWithRollback(async (onFailure) => {
 		if (plan.urls) {
@@ -124,13 +127,12 @@ export function createCA(mount, plan) {
 			const body = { max_lease_ttl: mount.config?.max_lease_ttl || "system" };
 			onFailure("maximum TTL", () => send({ ...plan.tune, body }));
 		}
-		const { data, warnings } = await send(plan.create);
-		if (!plan.sign) return { csr: data.csr, warnings };
+		const { data } = await send(plan.create);
+		if (!plan.sign) return data.csr;
 		// An external key may have been in the mount before.
 		if (!plan.create.body.external_key_ref) onFailure("key", () => remove(`${mount.path}key/${data.key_id}`));
 		const signed = await send({ ...plan.sign, body: { ...plan.sign.body, csr: data.csr } });
 		const chain = new Set([signed.data.certificate, ...signed.data.ca_chain].map((block) => block.trim()));
 		await setSigned(mount, [...chain].join("\n"));
-		return { csr: undefined, warnings: signed.warnings };
 	});
 }

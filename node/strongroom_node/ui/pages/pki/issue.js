@@ -1,7 +1,7 @@
 // Issue a certificate with a role, and download it with its private key.
 
 import { loadCapabilities, send } from "../../api.js";
-import { Button, Field, Notice, Options } from "../../components/basics.js";
+import { Button, Field, Options } from "../../components/basics.js";
 import { createForm } from "../../components/form.js";
 import { Failure, Page, Section } from "../../components/page.js";
 import { SecretValue } from "../../components/secret_value.js";
@@ -52,12 +52,11 @@ const listFields = (role) =>
 		},
 	].filter(Boolean);
 
-function Issued({ data, warnings, certificate }, once) {
+function Issued({ data, certificate }, once) {
 	const chain = [data.certificate, ...(data.ca_chain ?? [data.issuing_ca])];
 	const Download = (suffix, blocks, text, kind) => DownloadButton({ certificate, suffix, blocks, kind }, text);
 	return Section(
 		{ title: `Issued ${formatCertificateName(certificate)}` },
-		warnings?.map((warning) => Notice("warning", warning)),
 		once.view(),
 		h(
 			"div",

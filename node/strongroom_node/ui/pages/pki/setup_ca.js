@@ -22,8 +22,6 @@ const HELP = {
 	import: "Certificates in PEM, with the private key unless this mount generated it.",
 };
 const ACTIONS = { root: "Create CA", intermediate: "Create CA", csr: "Generate CSR", import: "Import" };
-// A root has no use for the URLs of its issuer, and the form has asked about them.
-const MISSING_URLS = /authority information access/i;
 
 function PEMField(state, label, options) {
 	const onfile = (text) => (state.bundle = text);
@@ -85,7 +83,7 @@ const IntermediateHint = () =>
 	);
 
 function SigningRequest(mount, state, complete) {
-	const submit = async () => complete(await setSigned(mount, state.bundle));
+	const submit = () => setSigned(mount, state.bundle).then(complete);
 	const save = Button(
 		{ icon: "download", onclick: () => download("intermediate.csr", `${state.csr}\n`) },
 		"Download CSR",
@@ -124,18 +122,17 @@ export async function openCASetup(page, isFirst) {
 	const getValidity = () => (state.kind === "root" ? rootValidity : intermediateValidity);
 	const getValues = () => /** @type {any} */ ({ ...state, seconds: getValidity().seconds });
 	const getPlan = () => planCA(mount, options, getValues());
-	async function complete({ warnings }) {
-		const shown = (warnings ?? []).filter((warning) => !MISSING_URLS.test(warning));
-		announce(["The CA is ready.", ...shown].join(" "), shown.length ? "warning" : "ok");
+	async function complete() {
+		announce("The CA is ready.");
 		state.isSaved = true;
 		await refreshMounts();
 		navigate(isFirst ? mount.path : `${mount.path}issuers/`, { view: isFirst ? "setup" : null });
 	}
 	async function submit() {
 		if (!(getValidity().seconds > 0)) throw new Error("Enter how long the CA is valid, such as 10 years.");
-		const result = await createCA(mount, getPlan());
-		if (result.csr) Object.assign(state, { csr: result.csr, bundle: "" });
-		else await complete(result);
+		const csr = await createCA(mount, getPlan());
+		if (csr) Object.assign(state, { csr, bundle: "" });
+		else await complete();
 	}
 	page.guard(() => !state.isSaved && Boolean(state.name || state.bundle));
 	const requests = () => ["urls", "tune", "create", "sign"].map((purpose) => getPlan()[purpose]);

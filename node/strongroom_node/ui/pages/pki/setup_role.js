@@ -44,8 +44,8 @@ export function openRoleSetup(page) {
 	async function submit(changes) {
 		const request = buildRequest(changes);
 		if (can(`${mount.path}roles/{name}`, "read")) await requireUnchanged(() => read(request.path), null, request.name);
-		const { warnings } = await send(request);
-		announce([`Created ${request.name}.`, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "ok");
+		await send(request);
+		announce(`Created ${request.name}.`);
 		navigate(`${mount.path}issue/${request.name}`, { view: "setup" });
 	}
 	const form = createForm({ fields: FIELDS, values: VALUES, submit });

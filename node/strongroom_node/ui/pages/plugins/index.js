@@ -20,12 +20,10 @@ const RESTART = "The plugin restarts, which fails its requests in flight.";
 const locate = (base, { type, name }) => `${base}/${type}/${name}`;
 const describe = ({ name, version }) => `${name} ${version}`.trim();
 
-/** Confirm a change and apply it. A warning in the response stays on the screen. */
+/** Confirm a change and apply it. */
 async function change({ title, text, action, request, done, kind = "primary" }) {
-	let warnings = [];
-	const run = async () => (warnings = (await request()).warnings ?? []);
-	if (!(await confirmAction({ title, text, action, kind, run }))) return;
-	announce([done, ...warnings].join(" "), warnings.length ? "warning" : "ok");
+	if (!(await confirmAction({ title, text, action, kind, run: request }))) return;
+	announce(done);
 	reload();
 }
 

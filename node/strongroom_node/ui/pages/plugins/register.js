@@ -43,7 +43,7 @@ export function registerPlugin(plugins) {
 	async function submit(close) {
 		const name = form.name.trim();
 		const namespaces = form.namespaces.split(/[\s,]+/).filter(Boolean);
-		const { warnings } = await write(`${CATALOG}/${form.kind}/${name}`, {
+		await write(`${CATALOG}/${form.kind}/${name}`, {
 			command: form.command.trim(),
 			sha256: form.sha256.trim(),
 			version: form.version.trim(),
@@ -52,10 +52,7 @@ export function registerPlugin(plugins) {
 			...(namespaces.length > 0 && { allowed_namespaces: namespaces }),
 		});
 		close();
-		announce(
-			warnings?.length ? `${name}: ${warnings.join(" ")}` : `Registered ${name}.`,
-			warnings?.length ? "warning" : "ok",
-		);
+		announce(`Registered ${name}.`);
 		reload();
 	}
 	const Optional = () =>

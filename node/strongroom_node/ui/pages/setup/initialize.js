@@ -29,12 +29,7 @@ async function initialize(state, once) {
 	try {
 		const response = await write("sys/init", isShamir() ? body : { ...body, recovery_unseal: state.canUnseal });
 		const shares = isShamir() ? response.keys_base64 : response.recovery_keys_base64;
-		state.keys = {
-			shares,
-			threshold: body[`${prefix}_threshold`],
-			token: response.root_token,
-			warnings: response.warnings,
-		};
+		state.keys = { shares, threshold: body[`${prefix}_threshold`], token: response.root_token };
 		once.hold("key shares and the root token", ...shares, response.root_token);
 	} catch (error) {
 		// Without a response the keys may be lost, and the unseal page must not hide that error.
@@ -88,7 +83,6 @@ function Keys({ keys, downloaded }, once) {
 			`They are shown only once. Without ${keys.threshold} of ${pluralize(keys.shares.length, "share")}, ${loss}. `,
 			"Give each share to a different person, and delete the files from this computer.",
 		),
-		keys.warnings?.map((warning) => Notice("danger", warning)),
 		Properties([
 			...keys.shares.map((share, index) => KeyRow(`Share ${index + 1}`, share, downloaded)),
 			keys.token && KeyRow("Root token", keys.token, downloaded),

@@ -27,9 +27,8 @@ function IdentityNotice({ identity_policies: policies }) {
 		: Notice("info", `${text}, including later ones and those in other namespaces.`);
 }
 
-const Created = ({ auth, warnings }, creator) => [
+const Created = ({ auth }, creator) => [
 	auth.entity_id && IdentityNotice(creator),
-	warnings?.map((warning) => Notice("warning", warning)),
 	Properties([
 		["Token", SecretValue("token", auth.client_token)],
 		["Policies", References(POLICIES, auth.policies)],

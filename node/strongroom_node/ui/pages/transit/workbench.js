@@ -23,14 +23,11 @@ function Output([field, label], data) {
 		: [label, SecretValue("plaintext", text)];
 }
 
-function Outcome({ outputs }, { data, warnings }) {
+function Outcome({ outputs }, { data }) {
 	const verdict = data.valid
 		? Notice("ok", "Valid: this key produced it for this message.")
 		: Notice("warning", "Not valid for this message and this key.");
-	return [
-		warnings?.map((warning) => Notice("warning", warning)),
-		outputs.length ? Properties(outputs.map((output) => Output(output, data))) : verdict,
-	];
+	return outputs.length ? Properties(outputs.map((output) => Output(output, data))) : verdict;
 }
 
 function Inputs(state, key) {

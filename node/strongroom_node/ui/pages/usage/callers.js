@@ -1,6 +1,6 @@
 // The requests over time, and the callers that send them.
 
-import { read, send } from "../../api.js";
+import { send } from "../../api.js";
 import { Badge, Button } from "../../components/basics.js";
 import { Bar } from "../../components/chart.js";
 import { Empty, Section } from "../../components/page.js";
@@ -82,7 +82,8 @@ export async function openCallers(page) {
 	const list = buildRequest("callers", { since, limit: ROWS_MAX });
 	const series = buildRequest("requests", { since, interval: INTERVALS[since] ?? "day", caller: page.query.caller });
 	const paths = buildRequest("paths", { since, caller: page.query.caller, limit: BUSIEST_ROWS_MAX });
-	const readIfPermitted = ({ path, query }) => page.can(path, "read", "sudo") && read(path, query, page.signal);
+	const readIfPermitted = async (request) =>
+		page.can(request.path, "read", "sudo") && (await send({ ...request, signal: page.signal })).data;
 	const [{ data, warnings }, history, busiest] = await Promise.all([
 		send({ ...list, signal: page.signal }),
 		readIfPermitted(series),

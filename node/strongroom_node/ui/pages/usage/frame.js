@@ -1,5 +1,6 @@
 // What the usage reports share: the tabs, the period, the export and the server's warnings.
 
+import { OWN_WARNINGS } from "../../api.js";
 import { Button, Notice, Options } from "../../components/basics.js";
 import { downloadCSV } from "../../components/files.js";
 import { Page } from "../../components/page.js";
@@ -54,6 +55,7 @@ export const buildRequest = (report, query, label = `Report the ${report}`) => (
 	path: BASE + report,
 	query,
 	sudo: true,
+	...OWN_WARNINGS,
 });
 
 // The start of counting is only a note, because it appears for up to 30 days. For stale secrets it decides the result.
