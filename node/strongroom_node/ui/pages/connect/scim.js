@@ -1,6 +1,6 @@
 // Connect an identity provider's SCIM provisioning to an existing single sign-on.
 
-import { list, read, send, write } from "../../api.js";
+import { list, OWN_WARNINGS, read, send, write } from "../../api.js";
 import { catalog, refreshMounts } from "../../catalog.js";
 import { Muted, Notice } from "../../components/basics.js";
 import { runWithRollback, SelectField, TextField } from "../../components/job_form.js";
@@ -179,7 +179,7 @@ function ProviderFields(state) {
 }
 
 async function checkStatus(state) {
-	const { data, warnings } = await send({ method: "GET", path: `${state.path}/status` });
+	const { data, warnings } = await send({ method: "GET", path: `${state.path}/status`, ...OWN_WARNINGS });
 	const { problems, matched_users } = data;
 	const unproven = matched_users ? "" : "No provisioned user has logged in yet.";
 	const reason = Object.values(problems).join(" ") || unproven;

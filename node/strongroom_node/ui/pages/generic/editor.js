@@ -116,9 +116,8 @@ async function save(edit, request) {
 			throw Object.assign(error, { field: isNew && endpoint.parameters.at(-1)?.name });
 		});
 	const response = await send(request);
-	const summary =
+	const text =
 		endpoint.type === "settings" ? `Saved the settings at ${path}.` : `${isNew ? "Created" : "Saved"} ${name}.`;
-	const text = [summary, ...(response.warnings ?? [])].join(" ");
 	const expected = before ? await read().catch(() => null) : null; // the change itself has succeeded
 	const undoRequest = buildUndoRequest(edit, changed, expected);
 	if (isReadable && isNew && endpoint.isSetting && endpoint.canDelete && isAllowed(can, endpoint, path, "delete")) {
@@ -136,7 +135,7 @@ async function save(edit, request) {
 			revert: () => revert(undoRequest, before, read),
 		});
 	} else {
-		announce(text, response.warnings?.length ? "warning" : "ok");
+		announce(text);
 	}
 	return { ...response, stored: isReadable && response.data ? await readRecord(endpoint, path) : null };
 }

@@ -1,6 +1,6 @@
 // Who may read or change a secret, and who did.
 
-import { loadCapabilities, send } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, send } from "../../api.js";
 import { catalog } from "../../catalog.js";
 import { Badge, Field, Muted, Notice, Options } from "../../components/basics.js";
 import { Page, Section, Time } from "../../components/page.js";
@@ -102,7 +102,7 @@ export async function openAccess({ query, signal }, secret) {
 	};
 	const [may, { data, warnings }, shares, OpenLinks] = await Promise.all([
 		loadPermissions(secret),
-		send({ ...request, signal }),
+		send({ ...request, ...OWN_WARNINGS, signal }),
 		findShares(secret, signal),
 		loadOpenLinks(secret.api.data, reload),
 	]);

@@ -1,6 +1,6 @@
 // Move, copy, delete or return several secrets and folders. Each action shows its plan first.
 
-import { loadCapabilities, read, remove, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, read, remove, write } from "../../api.js";
 import { Button, Field, focus, Notice } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { announce, offerUndo } from "../../components/status.js";
@@ -156,7 +156,7 @@ export function confirmReturn(/** @type {{path: string}[]} */ items, value = for
 	async function plan(text) {
 		const to = new Date(text).toISOString();
 		const plans = [];
-		for (const { path } of items) plans.push(await write("sys/undo", { path, to, dry_run: true }));
+		for (const { path } of items) plans.push(await write("sys/undo", { path, to, dry_run: true }, null, OWN_WARNINGS));
 		const changes = plans.flatMap(({ data }) => data.changes.map((row) => ({ ...row, text: describeChange(row) })));
 		const problems = plans.flatMap(({ data }) =>
 			data.problems.map(({ path, message }) => ({ path, text: message, isProblem: true })),

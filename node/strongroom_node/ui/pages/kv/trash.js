@@ -1,6 +1,6 @@
 // What was deleted below a folder: secrets whose latest version is deleted, and secrets removed with their history.
 
-import { loadCapabilities, read, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, read, write } from "../../api.js";
 import { Button, Field, Icon, Muted, Notice } from "../../components/basics.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
@@ -67,7 +67,7 @@ function createRemovedSecrets(folder) {
 	async function find() {
 		const { time } = state;
 		const body = { path: folder.path, to: new Date(time).toISOString(), dry_run: true };
-		const { data, warnings } = await write("sys/undo", body).catch((error) => ({
+		const { data, warnings } = await write("sys/undo", body, null, OWN_WARNINGS).catch((error) => ({
 			data: { changes: [] },
 			warnings: [error.message],
 		}));

@@ -1,6 +1,6 @@
 // Offboarding a person: the plan, its confirmation, and the report of what to rotate.
 
-import { read, write } from "../../api.js";
+import { OWN_WARNINGS, read, write } from "../../api.js";
 import { Muted, Notice } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { Failure, Placeholder, Section, Time } from "../../components/page.js";
@@ -44,7 +44,7 @@ export async function offboardPerson(entity) {
 		action: "Offboard",
 		name: formatTypedName(entity),
 		async run() {
-			const response = await write(path, { force: plan.is_self });
+			const response = await write(path, { force: plan.is_self }, null, OWN_WARNINGS);
 			warnings = response.warnings ?? [];
 			let { state } = response.data;
 			while (state === "revoking" && !plan.is_self) {

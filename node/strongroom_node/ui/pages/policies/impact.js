@@ -1,6 +1,6 @@
 // The recent requests whose outcome a policy change would alter.
 
-import { loadCapabilities, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, write } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
 import { Badge, Notice } from "../../components/basics.js";
 import { Time } from "../../components/page.js";
@@ -54,6 +54,7 @@ export async function loadImpact(name, text, signal) {
 			TRY_PATH,
 			{ proposed_policies: { [name]: text }, limit: CHANGES_MAX },
 			signal,
+			OWN_WARNINGS,
 		);
 		return () => [
 			Verdict(data.totals),

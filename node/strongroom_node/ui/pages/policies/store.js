@@ -28,8 +28,8 @@ export async function savePolicy(name, before, text) {
 	const can = await loadCapabilities([path]);
 	const readCurrent = () => readText(name);
 	if (can(path, "read")) await requireUnchanged(readCurrent, before, name);
-	const { warnings } = await (before === null ? write(path, { policy: text }) : replaceText(name, text));
-	const message = { name, path, text: [`Saved policy ${name}.`, ...(warnings ?? [])].join(" "), read: readCurrent };
+	await (before === null ? write(path, { policy: text }) : replaceText(name, text));
+	const message = { name, path, text: `Saved policy ${name}.`, read: readCurrent };
 	if (before !== null) {
 		await offerRevert({
 			...message,
