@@ -118,6 +118,8 @@ class SearchResult(msgspec.Struct, frozen=True):
     """None if the search failed."""
     candidates: tuple[Access, ...] = ()
     """Operations on share links that match only if their unknown mount is one of `mount_points`."""
+    interruptions: tuple[tuple[str, UncoveredPeriod], ...] = ()
+    """Those of `uncovered` in which a chain seems to end, each with that chain's ID."""
 
 
 class _PolicyResults(msgspec.Struct):
@@ -231,6 +233,11 @@ def _search_files(file_set: LogFileSet, prefix: bytes, query: SearchQuery, lates
         remaining_bytes=scan.remaining_bytes,
         origin=LogOrigin(scan.first),
         candidates=tuple(candidates),
+        interruptions=tuple(
+            (chain, clipped)
+            for chain, period in scan.interruptions
+            for clipped in clip_periods([period], query.start_time, query.end_time)
+        ),
     )
 
 

@@ -60,6 +60,8 @@ class BackwardScan:
         self.remaining_bytes = 0
         self.oldest_time = 0.0
         self.uncovered: list[UncoveredPeriod] = []
+        self.interruptions: list[tuple[str, UncoveredPeriod]] = []
+        """Those of `uncovered` in which a chain seems to end, each with that chain's ID."""
         self._file_set = file_set
         self._start_time = start_time
         self._visit = visit
@@ -197,6 +199,7 @@ class BackwardScan:
         is_continued = find_last_stamp(block, previous.chain) != previous  # in a file that nodes share
         if not is_continued and (period := find_interruption(previous_line, first)):
             self.uncovered.append(period)
+            self.interruptions.append((previous.chain, period))
 
     def _find_predecessors(self, block: bytes) -> None:
         if self._chain_start is not None:

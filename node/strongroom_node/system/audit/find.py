@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
-from strongroom_node.audit.files.coverage import UncoveredPeriod, build_period, clip_periods
+from strongroom_node.audit.files.coverage import build_period, clip_periods
 from strongroom_node.audit.search import (
     Access,
     LogOrigin,
@@ -35,7 +35,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.audit.deny_filter import AuditFilter
 from strongroom_node.system.audit.patterns import CurrentPaths, SearchPatterns, build_patterns
-from strongroom_node.system.audit.uncovered import list_cluster_periods, list_move_periods
+from strongroom_node.system.audit.uncovered import list_cluster_periods, list_move_periods, list_node_periods
 from strongroom_node.system.usage.query import iter_cooperatively
 from strongroom_storage.errors import StorageError
 
@@ -78,7 +78,7 @@ async def find_entries(engine: "SystemEngine", request: Request, keywords: tuple
     node_ids = sorted(positions)
     results = dict(zip(node_ids, await asyncio.gather(*map(search_node, node_ids)), strict=True))
     data = await _merge_results(engine, results, patterns, audit_filter)
-    periods = [(node_id, period) for node_id, result in results.items() for period in _list_uncovered(result, query)]
+    periods = list_node_periods(query, results)
     if audit_filter.denied_patterns:
         patterns.secret = None  # its times would reveal that it exists
     periods += list_move_periods(data["entries"], patterns)
@@ -135,13 +135,6 @@ def _find_unused_until(core: "Core", device_path: str) -> float:
         mount.created + (INITIALIZATION_SECONDS if path.startswith(PROTECTED_PATHS) else 0)
         for path, mount in core.components.mounts.all().items()
     )
-
-
-def _list_uncovered(result: SearchResult, query: SearchQuery) -> tuple[UncoveredPeriod, ...]:
-    """Return the periods that a node reported, or the whole query's if its search failed."""
-    if result.uncovered is not None:
-        return result.uncovered
-    return clip_periods([UncoveredPeriod(None, None, result.error)], query.start_time, query.end_time)
 
 
 async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:

@@ -5,7 +5,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from strongroom_node.audit.anchors import Anchor
-from strongroom_node.audit.files.coverage import RecordStamp, UncoveredPeriod, build_period, build_start_period
+from strongroom_node.audit.files.coverage import (
+    RecordStamp,
+    UncoveredPeriod,
+    build_period,
+    build_start_period,
+    clip_periods,
+)
 from strongroom_node.audit.search import LogOrigin, SearchQuery, SearchResult
 from strongroom_node.ha.departures import DEPARTURE_MARGIN_SECONDS
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
@@ -24,6 +30,22 @@ _MISSING_CHAIN: Final = "the node wrote records that its files lack; its machine
 _REJOINED: Final = "the node left the cluster and rejoined, and its files have no records from before"
 _MOVED_SECRET: Final = "a secret was moved, copied, imported or restored then; search its previous path or server too"
 _DEPARTED_SECRET: Final = "a secret was moved away then; search its new path too"
+
+
+def list_node_periods(query: SearchQuery, results: Mapping[str, SearchResult]) -> list[NodePeriod]:
+    """Return the periods that each node reported, or the whole query's if its search failed.
+
+    In a file that nodes share, one node's chain seems to end where another's starts. It has not, if it is still in use.
+    """
+    current_chains = {result.origin.current_chain for result in results.values() if result.origin is not None}
+    periods: list[NodePeriod] = []
+    for node_id, result in results.items():
+        uncovered = result.uncovered
+        if uncovered is None:
+            uncovered = clip_periods([UncoveredPeriod(None, None, result.error)], query.start_time, query.end_time)
+        covered = {period for chain, period in result.interruptions if chain in current_chains}
+        periods += [(node_id, period) for period in uncovered if period not in covered]
+    return periods
 
 
 def list_cluster_periods(

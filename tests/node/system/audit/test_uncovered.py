@@ -11,14 +11,14 @@ from support.harness.raft_node import running_raft_node
 
 from strongroom_node.audit.anchors import Anchor, ReportedLink
 from strongroom_node.audit.devices.file import AllowedDirectories
-from strongroom_node.audit.files.coverage import RecordStamp, format_time
+from strongroom_node.audit.files.coverage import RecordStamp, build_period, format_time
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.audit.search import LogOrigin, SearchQuery, SearchResult
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.system.audit.patterns import SearchPatterns
-from strongroom_node.system.audit.uncovered import list_cluster_periods
+from strongroom_node.system.audit.uncovered import list_cluster_periods, list_node_periods
 
 EMPTY = RecordStamp()
 NEW = RecordStamp(500, "new", 1)
@@ -33,6 +33,16 @@ def list_ends(origin, anchors, start_time=0, departures=()):
         SearchQuery("file/", ("*",), start_time, 0, 1), results, anchors, dict(departures), SearchPatterns(["*"], {})
     )
     return [(node_id, period.end) for node_id, period in periods]
+
+
+@pytest.mark.parametrize(("ended_chain", "count"), [("other", 0), ("former", 1)])
+def test_chain_in_a_shared_file_is_interrupted_only_if_no_node_still_uses_it(ended_chain, count):
+    period = build_period(100, 101, "a new hash chain starts")
+    results = {
+        "n0": SearchResult(uncovered=(period,), origin=LogOrigin(NEW, "new"), interruptions=((ended_chain, period),)),
+        "n1": SearchResult(uncovered=(), origin=LogOrigin(NEW, "other")),
+    }
+    assert list_node_periods(SearchQuery("file/", ("*",), 0, 0, 1), results) == [("n0", period)] * count
 
 
 CASES = {
