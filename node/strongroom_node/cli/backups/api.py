@@ -5,10 +5,11 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from strongroom_client.response import Body
-from strongroom_node.cli.backups.assessment import assess_schedule, is_pending
+from strongroom_node.cli.backups.assessment import assess_schedule
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.problems.backup_verdict import describe_failed_drill, is_pending
 
 CONFIG_PATH: Final = "sys/storage/raft/snapshot-auto/config/"
 STATUS_PATH: Final = "sys/storage/raft/snapshot-auto/status/"
@@ -96,7 +97,7 @@ def collect_reports(context: Context, configs: dict[str, Body], deadline: float)
 
 
 def _read_drill_problems(context: Context, names: Sequence[str]) -> dict[str, str]:
-    """Return why each schedule's last recovery drill failed. Only a drill finds a lost key or an old corrupt object."""
+    """Return why each schedule's last recovery drill failed."""
     if not names:
         return {}
     try:
@@ -108,7 +109,7 @@ def _read_drill_problems(context: Context, names: Sequence[str]) -> dict[str, st
             names, f"the last recovery drill is unknown: the token needs read and sudo on {DRILL_PATH}"
         )
     return {
-        name: f"the recovery drill of {result['end_time']} failed: {result['problems'][0]}"
+        name: describe_failed_drill(result["end_time"], result["problems"][0])
         for name, result in results.get("schedules", {}).items()
         if result and result["problems"]
     }

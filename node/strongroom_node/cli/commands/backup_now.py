@@ -7,7 +7,6 @@ from typing import Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.backups import api
-from strongroom_node.cli.backups.assessment import BAD, GOOD, UNKNOWN, is_paused
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.backup_status import EXIT_CODES, compute_deadline, print_reports
 from strongroom_node.cli.commands.snapshot import SNAPSHOT_PATH, save_snapshot_file
@@ -19,6 +18,7 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.output_policy import format_policy
 from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.problems.backup_verdict import BAD, GOOD, UNKNOWN, is_paused
 
 
 def _back_up_now(context: Context) -> int:

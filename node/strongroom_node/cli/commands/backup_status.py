@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_client.common.durations import SECOND
 from strongroom_client.response import Body
 from strongroom_node.cli.backups import api
-from strongroom_node.cli.backups.assessment import BAD, GOOD, UNKNOWN, WARNING, combine_results, describe_report
+from strongroom_node.cli.backups.assessment import combine_results, describe_report
 from strongroom_node.cli.backups.settings import format_destination
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
@@ -16,6 +16,7 @@ from strongroom_node.cli.formats.go_format import format_seconds
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.output_policy import format_policy
+from strongroom_node.problems.backup_verdict import BAD, GOOD, UNKNOWN, WARNING
 
 EXIT_CODES: Final = {GOOD: OK, WARNING: 3, UNKNOWN: 3, BAD: 4}
 """The codes of `operator health`."""

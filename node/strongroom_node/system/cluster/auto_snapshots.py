@@ -3,12 +3,14 @@
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.backup.health.report import CheckResult, build_recovery_command
+from strongroom_node.backup.log_archive.drill import RecoveryDrillStore
 from strongroom_node.backup.log_archive.status import ArchiveStatus
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
 from strongroom_node.backup.snapshots.layout import parse_snapshot_url
 from strongroom_node.backup.snapshots.opener import PAUSED_MESSAGE
 from strongroom_node.backup.snapshots.schedule import compute_next_start
 from strongroom_node.backup.snapshots.verdict import BAD, GOOD
+from strongroom_node.problems.backup_verdict import describe_failed_drill, judge_status
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -77,30 +79,37 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     snapshot = parse_snapshot_url(status.url)
     defect, defect_time = auto_snapshots.get_last_defect(name)
     retention_error = status.retention_error or status.log_retention_error
-    return Response(
-        data={
-            "consecutive_errors": status.consecutive_errors,
-            "last_snapshot_start": _format_time(status.started_at),
-            "last_snapshot_end": _format_time(status.finished_at),
-            "last_snapshot_error": PAUSED_MESSAGE if auto_snapshots.destinations.is_paused(schedule) else status.error,
-            "last_snapshot_url": status.url,
-            "next_snapshot_start": _format_time(compute_next_start(schedule, status, engine.components.now())),
-            "snapshot_start": _format_time(attempt.started_at if attempt is not None else 0),
-            "snapshot_url": attempt.url if attempt is not None else "",
-            "verified_time": _format_time(status.verified_at),
-            "verified_result": check.result if is_verdict_outdated else status.verified_result,
-            "verified_error": check.error if is_verdict_outdated else status.verified_error,
-            "backup_name": "" if snapshot is None else snapshot.backup_name,
-            "recovery_command": build_recovery_command(schedule, status.url),
-            "in_storage_directory": auto_snapshots.destinations.is_in_storage_directory(schedule),
-            "last_defect": defect,
-            "last_defect_time": _format_time(defect_time),
-            "last_retention_error": retention_error,
-            **_describe_recovery(report),
-            **_describe_archive(services.log_archives.get_status(name), check),
-        },
-        warnings=[f"expired backups were not deleted: {retention_error}"] if retention_error else [],
-    )
+    data = {
+        "consecutive_errors": status.consecutive_errors,
+        "last_snapshot_start": _format_time(status.started_at),
+        "last_snapshot_end": _format_time(status.finished_at),
+        "last_snapshot_error": PAUSED_MESSAGE if auto_snapshots.destinations.is_paused(schedule) else status.error,
+        "last_snapshot_url": status.url,
+        "next_snapshot_start": _format_time(compute_next_start(schedule, status, engine.components.now())),
+        "snapshot_start": _format_time(attempt.started_at if attempt is not None else 0),
+        "snapshot_url": attempt.url if attempt is not None else "",
+        "verified_time": _format_time(status.verified_at),
+        "verified_result": check.result if is_verdict_outdated else status.verified_result,
+        "verified_error": check.error if is_verdict_outdated else status.verified_error,
+        "backup_name": "" if snapshot is None else snapshot.backup_name,
+        "recovery_command": build_recovery_command(schedule, status.url),
+        "in_storage_directory": auto_snapshots.destinations.is_in_storage_directory(schedule),
+        "last_defect": defect,
+        "last_defect_time": _format_time(defect_time),
+        "last_retention_error": retention_error,
+        **_describe_recovery(report),
+        **_describe_archive(services.log_archives.get_status(name), check),
+    }
+    drill_problem = _find_drill_problem(engine, name)
+    data["result"], data["problems"] = judge_status(data, drill_problem, engine.components.now())
+    warnings = [f"expired backups were not deleted: {retention_error}"] if retention_error else []
+    return Response(data=data, warnings=warnings)
+
+
+def _find_drill_problem(engine: "SystemEngine", name: str) -> str:
+    names = _get_auto_snapshots(engine).list_archiving_names()
+    drill = RecoveryDrillStore(engine.core.store.barrier).list_results(names).get(name)
+    return describe_failed_drill(_format_time(drill.end_time), drill.problems[0]) if drill and drill.problems else ""
 
 
 def _describe_recovery(report: CheckResult) -> dict[str, Any]:

@@ -59,8 +59,10 @@ async def test_deleted_object_fails_the_status_after_an_election_until_a_snapsho
     await node.service.close()
     failed = await node.check()
     assert (failed["recovery_result"], failed["verified_result"], failed["recoverable_from"]) == ("bad", "bad", "")
+    assert (failed["result"], failed["problems"][0]) == ("bad", failed["recovery_error"])
     assert read_metric(node, "check.failing") == 1
     status = await node.settle()
+    assert status["result"] == "warning"  # the defect is recent
     assert (status["recovery_result"], status["next_snapshot_start"]) == ("good", failed["next_snapshot_start"])
     assert (read_metric(node, "check.failing"), bool(read_metric(node, "last.defect.time"))) == (0, True)
     assert node.cluster.snapshot_services.auto_snapshots.get_status("daily").defect == status["last_defect"] != ""
