@@ -13,6 +13,7 @@ from strongroom_node.namespaces.names import DEPTH_MAX
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.audit import find as audit_find
+from strongroom_node.system.audit.uncovered import list_node_periods
 
 AUDITOR = {"sys/audit-find": "update sudo"}
 PATHS = ["secret/data/board/pay", "secret/data/db", "a/secret/data/board/pay", "a/secret/data/db", "a/b/secret/data/db"]
@@ -139,7 +140,7 @@ async def test_search_and_offboarding_report_read_rotated_files_and_report_a_del
 
 def test_period_of_a_failed_node_is_uncovered():
     query = search.SearchQuery("file/", ("*",), 1, 0, 1)
-    [period] = audit_find._list_uncovered(search.SearchResult(error="sealed"), query)
+    [(_, period)] = list_node_periods(query, {"n1": search.SearchResult(error="sealed")})
     assert period.reason == "sealed"
 
 
