@@ -7,14 +7,15 @@ const UNITS = [
 	["m", 60],
 	["s", 1],
 ];
-const WORDS = Object.fromEntries(
+const ACRONYMS = Object.fromEntries(
 	(
-		"ACL ACME AIA AMI API ARN ARNs AWS CA CAS CIDR CIDRs CN CRL CRLs CSR DN DNS Duo EAB EC2 GCE GCP HMAC HTTP IAM ID IDs IP JSON JWKS JWT KMS KV LDAP LDIF MFA NAS " +
-		"OCSP OIDC OIDs Okta OTP OU PEM PingID PKI PSS QR SANs SSH STS TLS TOTP TSIG TTL URI URIs URL URLs VPC UPN SAN OID SPIFFE SQL SNI TCP UUID PGP RSA SHA CAs DNs IPs JWTs TTLs OUs SSL SAML RP WebAuthn"
+		"ACL ACME AIA AMI API ARN ARNs AWS CA CIDR CIDRs CN CRL CRLs CSR DN DNS Duo EAB EC2 GCE GCP HMAC HTTP IAM ID IDs IP JSON JWKS JWT KMS KV LDAP LDIF MFA NAS " +
+		"OCSP OIDC OIDs Okta OTP OU PEM PingID PKI PSS QR SANs SSH STS TLS TOTP TSIG TTL URI URIs URL URLs VPC UPN SAN OID SPIFFE SQL SNI TCP UUID PGP RSA SHA DNs IPs JWTs TTLs OUs SSL SAML RP WebAuthn"
 	)
 		.split(" ")
 		.map((word) => [word.toLowerCase(), word]),
 );
+const WORDS = { ...ACRONYMS, cas: "check-and-set" };
 
 /** Format seconds exactly, in a form that the server accepts: `1h30m`. */
 export function formatDuration(seconds) {
@@ -28,17 +29,28 @@ export function formatDuration(seconds) {
 	return (seconds < 0 ? "-" : "") + (parts.join("") || "0s");
 }
 
-/** Format seconds in their largest unit: `3 hours`. */
+/** @type {[string, number][]} */
+const SPAN_UNITS = [
+	["year", 31_536_000],
+	["day", 86400],
+	["hour", 3600],
+	["minute", 60],
+	["second", 1],
+];
+const findSpanUnit = (seconds) =>
+	SPAN_UNITS.find(([, size]) => seconds >= size * (size > 60 ? 2 : 1)) ?? SPAN_UNITS.at(-1);
+
+/** Format seconds exactly, as a setting needs: `2 hours 30 minutes`. */
 export function formatSpan(seconds) {
-	/** @type {[string, number][]} */
-	const units = [
-		["year", 31_536_000],
-		["day", 86400],
-		["hour", 3600],
-		["minute", 60],
-		["second", 1],
-	];
-	const [unit, size] = units.find(([, each]) => seconds >= each * (each > 60 ? 2 : 1)) ?? units.at(-1);
+	const [unit, size] = findSpanUnit(seconds);
+	const rest = Math.round(seconds) % size;
+	const first = pluralize(Math.floor(Math.round(seconds) / size), unit);
+	return rest ? `${first} ${formatSpan(rest)}` : first;
+}
+
+/** Round a measured time, such as an age, to its largest unit: `3 hours`. */
+export function formatRoundedSpan(seconds) {
+	const [unit, size] = findSpanUnit(seconds);
 	return pluralize(Math.round(seconds / size), unit);
 }
 
@@ -46,7 +58,7 @@ export function formatSpan(seconds) {
 export function formatRelative(time, now = Date.now()) {
 	const seconds = (new Date(time).getTime() - now) / 1000;
 	if (Math.abs(seconds) < 10) return "just now";
-	return seconds < 0 ? `${formatSpan(-seconds)} ago` : `in ${formatSpan(seconds)}`;
+	return seconds < 0 ? `${formatRoundedSpan(-seconds)} ago` : `in ${formatRoundedSpan(seconds)}`;
 }
 
 export const formatTime = (time) =>

@@ -2,7 +2,7 @@
 // See docs/design/consensus.md#problems.
 
 import { send } from "../api.js";
-import { formatSpan, formatTime } from "../format.js";
+import { formatRoundedSpan, formatTime } from "../format.js";
 import { formatNode, formatNodesIn } from "../node_names.js";
 import { h } from "../render.js";
 import { Icon } from "./basics.js";
@@ -41,7 +41,7 @@ export async function loadPublicProblems() {
 
 /** Format how long a problem has lasted. The browser's clock may be behind the server's. */
 export const formatAge = (/** @type {string} */ since) =>
-	formatSpan(Math.max((Date.now() - Date.parse(since)) / 1000, 1));
+	formatRoundedSpan(Math.max((Date.now() - Date.parse(since)) / 1000, 1));
 
 function RunbookLink(path) {
 	const page = path?.match(/^(deploy\/runbooks\/\w+)\.md$/)?.[1];

@@ -2,7 +2,7 @@
 
 import { getToken } from "../api.js";
 import { catalog } from "../catalog.js";
-import { formatRelative, formatSpan } from "../format.js";
+import { formatRelative, formatRoundedSpan } from "../format.js";
 import { h } from "../render.js";
 import { currentNamespace, link, navigate } from "../router.js";
 import { logOut, renew, session } from "../session.js";
@@ -64,7 +64,7 @@ export function TopBar({ isMenuOpen, toggleMenu, widgets }) {
 				h(
 					"span",
 					{ class: remaining < EXPIRY_WARNING_SECONDS ? "wide warning" : "wide muted" },
-					`Session ends in ${formatSpan(Math.max(remaining, 0))}`,
+					`Session ends in ${formatRoundedSpan(Math.max(remaining, 0))}`,
 				),
 		),
 		Button({ kind: "quiet", icon: "logout", label: "Log out", onclick: logOut }),

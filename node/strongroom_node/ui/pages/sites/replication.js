@@ -4,7 +4,7 @@ import { send } from "../../api.js";
 import { Badge } from "../../components/basics.js";
 import { TextField } from "../../components/job_form.js";
 import { Time } from "../../components/page.js";
-import { formatSpan } from "../../format.js";
+import { formatRoundedSpan } from "../../format.js";
 import { h } from "../../render.js";
 import { SITES } from "./role.js";
 
@@ -17,7 +17,7 @@ export const readStatus = async (signal) =>
 
 export const isConnected = (link) => link?.connection_status === "connected";
 
-export const formatLag = (seconds) => (seconds < 60 ? `${Number(seconds.toFixed(1))} s` : formatSpan(seconds));
+export const formatLag = (seconds) => (seconds < 60 ? `${Number(seconds.toFixed(1))} s` : formatRoundedSpan(seconds));
 
 /** Draw the state of the link to another site. */
 export const Connection = (link) => [
