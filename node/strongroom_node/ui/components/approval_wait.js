@@ -8,6 +8,7 @@ import { formatRelative } from "../format.js";
 import { h, redraw } from "../render.js";
 import { Factors, listPending, REASON_CHARACTERS_MAX } from "./approval.js";
 import { Button, Field, focus, Notice } from "./basics.js";
+import { showDialog } from "./dialog.js";
 import { requestFactors } from "./step_up.js";
 import { Properties } from "./table.js";
 
@@ -18,6 +19,8 @@ const FAST_POLLS = 60;
 const FAST_INTERVAL_MS = 2000;
 const SLOW_INTERVAL_MS = 10_000; // every poll is an entry in the audit log
 const NOT_APPROVED = "request needs further approval";
+const INVALID_WRAPPING_TOKEN = "wrapping token is not valid or does not exist";
+const APPROVAL_EXPIRED = "The request has expired or was withdrawn. It has not run.";
 
 let current = null;
 let queue = Promise.resolve();
@@ -113,6 +116,7 @@ async function runOnceApproved(dialog, signal) {
 			try {
 				return await dialog.held.run();
 			} catch (error) {
+				if (error.message === INVALID_WRAPPING_TOKEN) throw new ApprovalError(dialog.request, APPROVAL_EXPIRED);
 				if (error.message !== NOT_APPROVED) throw error; // an approver has just left the group
 				dialog.isBusy = false;
 			}
@@ -136,7 +140,7 @@ async function poll(dialog) {
 		dialog.problem = error.message; // the request survives a failover
 		return;
 	}
-	if (!dialog.state) throw new ApprovalError(request, "The request has expired or was withdrawn. It has not run.");
+	if (!dialog.state) throw new ApprovalError(request, APPROVAL_EXPIRED);
 	const { denial } = dialog.state;
 	if (denial)
 		throw new ApprovalError(
@@ -162,6 +166,7 @@ const Question = (dialog) =>
 			help: "Optional. The approvers see it.",
 			maxlength: REASON_CHARACTERS_MAX,
 			value: dialog.reason,
+			oncreate: focus, // Enter only asks others
 			oninput: (event) => (dialog.reason = event.target.value),
 		}),
 		h(
@@ -199,7 +204,7 @@ export function ApprovalLayer() {
 		{
 			key: dialog,
 			"aria-labelledby": "approval-title",
-			oncreate: (element) => (dialog.element = element).showModal(),
+			oncreate: (element) => showDialog((dialog.element = element)),
 			onclose: () => current === dialog && cancelAll(),
 		},
 		h("h2", { id: "approval-title" }, dialog.held ? "Waiting for approval" : "Approval required"),

@@ -25,17 +25,28 @@ export function closeDialog(result) {
 	redraw();
 }
 
+/**
+ * Show a `dialog` element at its top, where its warning is. Enter must do no harm, so the focus is on the first control of
+ * a form that cannot be submitted yet, or else on the button that closes it. A control's own `oncreate` may take it.
+ */
+export function showDialog(element) {
+	element.showModal();
+	const control = element.querySelector("form:invalid :is(input, select, textarea):enabled:not([hidden])");
+	(control ?? element.querySelector("[data-cancel]"))?.focus();
+	queueMicrotask(() => element.scrollTo(0, 0));
+}
+
 export function DialogLayer() {
 	const dialog = current;
 	if (!dialog) return null;
-	const oncreate = (element) => (dialog.element = element).showModal();
+	const oncreate = (element) => showDialog((dialog.element = element));
 	const close = (result) => current === dialog && closeDialog(result);
 	return h(
 		"dialog",
 		{ key: dialog, "aria-labelledby": "dialog-title", oncreate, onclose: () => close() },
 		h("h2", { id: "dialog-title" }, dialog.title),
 		dialog.view(close),
-		Button({ kind: "quiet", icon: "close", label: "Close", onclick: () => close() }),
+		Button({ kind: "quiet", icon: "close", label: "Close", "data-cancel": true, onclick: () => close() }),
 	);
 }
 
@@ -82,7 +93,7 @@ export async function confirmAction({ title, text, action, name, run, kind = "da
 					"div",
 					{ class: "actions" },
 					Button({ kind, type: "submit", busy: state.isBusy }, action),
-					Button({ onclick: () => close() }, "Cancel"),
+					Button({ "data-cancel": true, onclick: () => close() }, "Cancel"),
 				),
 			),
 		),

@@ -3,9 +3,11 @@
 // The dialog has a layer of its own, because it often opens above the dialog that sent the request.
 
 import { OPERATIONS, VERBS } from "../copy_as.js";
+import { explainFactorError } from "../explanations.js";
 import { requestChallenge, signChallenge } from "../passkey.js";
 import { h, redraw } from "../render.js";
-import { Button, Field, focus, Notice } from "./basics.js";
+import { Button, Field, Notice } from "./basics.js";
+import { showDialog } from "./dialog.js";
 
 let current = null;
 let queue = Promise.resolve();
@@ -55,7 +57,7 @@ async function submit(dialog) {
 	} catch (error) {
 		const canRetry = !dialog.isSent || (error.status === 403 && error.message.includes("MFA method"));
 		if (!canRetry || dialog.signal.aborted) dialog.reject(error);
-		Object.assign(dialog, { error: error.message, isBusy: false, isSent: false });
+		Object.assign(dialog, { error: explainFactorError(error), isBusy: false, isSent: false });
 	}
 }
 
@@ -70,7 +72,6 @@ function Factor(factor, index) {
 		inputmode: "numeric",
 		value: factor.passcode,
 		oninput: (event) => (factor.passcode = event.target.value),
-		oncreate: index ? null : focus,
 	});
 }
 
@@ -84,7 +85,7 @@ export function StepUpLayer() {
 		{
 			key: dialog,
 			"aria-labelledby": "step-up-title",
-			oncreate: (element) => (dialog.element = element).showModal(),
+			oncreate: (element) => showDialog((dialog.element = element)),
 			onclose: () => current === dialog && cancel(),
 		},
 		h("h2", { id: "step-up-title" }, "Verify your identity"),
@@ -98,7 +99,7 @@ export function StepUpLayer() {
 				"div",
 				{ class: "actions" },
 				Button({ kind: "primary", type: "submit", busy: isBusy }, "Verify"),
-				Button({ onclick: cancel }, "Cancel"),
+				Button({ "data-cancel": true, onclick: cancel }, "Cancel"),
 			),
 		),
 	);

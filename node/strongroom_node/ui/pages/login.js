@@ -3,6 +3,7 @@
 import { send } from "../api.js";
 import { Button, Field, Notice, Options, Standalone } from "../components/basics.js";
 import { loadPublicProblems, ProblemList } from "../components/problems.js";
+import { explainLoginError } from "../explanations.js";
 import { h, redraw } from "../render.js";
 import { currentNamespace, currentRoute, setNamespace } from "../router.js";
 import { logIn, session } from "../session.js";
@@ -141,8 +142,7 @@ async function submit(state) {
 		state.mfaStep = await openMFAStep(auth.mfa_requirement, () => (state.mfaStep = null));
 		state.values.password = "";
 	} catch (error) {
-		const isRejected = isToken && error.status === 403;
-		state.error = isRejected ? "This token is invalid or expired, or may not look itself up." : error.message;
+		state.error = explainLoginError(error, findType(state));
 		if (error.status >= 500 || state.problems.length) loadProblems(state);
 	} finally {
 		Object.assign(state, { isBusy: false, popup: null });

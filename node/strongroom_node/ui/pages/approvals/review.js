@@ -1,6 +1,6 @@
 // The dialogs that approve, deny and withdraw a request.
 
-import { loadCapabilities, OWN_WARNINGS, send, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, send } from "../../api.js";
 import { Factors, REASON_CHARACTERS_MAX } from "../../components/approval.js";
 import { Muted } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
@@ -15,6 +15,14 @@ import { hasGeneratedName } from "../people/directory.js";
 
 const BASE = "sys/control-group/";
 const REDACTED = "<redacted>";
+
+/** Send a request about a held one, which may have disappeared since it was listed. */
+const post = (action, body, options = {}) =>
+	send({ method: "POST", path: BASE + action, body, ...options }).catch((error) => {
+		if (error.message === "invalid accessor")
+			error.message = "This request has expired, was withdrawn, or has already run.";
+		throw error;
+	});
 
 /** Name an approver or denier. */
 export const formatParticipant = (participant) => participant.entity_display_name;
@@ -78,10 +86,10 @@ export async function approve(listed) {
 	const body = { accessor: listed.accessor };
 	const path = `${BASE}request`;
 	const canRead = (await loadCapabilities([path]))(path, "update");
-	const request = canRead ? (await send({ method: "POST", path, body, isExact: true })).data : listed;
+	const request = canRead ? (await post("request", body, { isExact: true })).data : listed;
 	async function run() {
 		const proof = request.require_passkey && { mfa_payload: await signApproval(listed.accessor) };
-		const { data, warnings } = await write(`${BASE}authorize`, { ...body, ...proof }, null, OWN_WARNINGS);
+		const { data, warnings } = await post("authorize", { ...body, ...proof }, OWN_WARNINGS);
 		if (warnings?.length) throw new Error(warnings.join("\n"));
 		announce(data.approved ? "Approved. The request can run now." : "Approved. The request needs further approvals.");
 	}
@@ -102,13 +110,13 @@ export async function deny(request) {
 		title: "Deny this request?",
 		text: () => [Summary(request), TextField(state, "reason", "Why you deny it", options)],
 		action: "Deny",
-		run: () => write(`${BASE}deny`, { accessor: request.accessor, reason: state.reason.trim() }),
+		run: () => post("deny", { accessor: request.accessor, reason: state.reason.trim() }),
 	});
 	if (isDone) announce("Denied.");
 }
 
 export async function withdraw(request) {
-	const run = () => write(`${BASE}deny`, { accessor: request.accessor });
+	const run = () => post("deny", { accessor: request.accessor });
 	if (request.denial) await run();
 	else await confirmAction({ title: "Withdraw this request?", text: () => Summary(request), action: "Withdraw", run });
 }

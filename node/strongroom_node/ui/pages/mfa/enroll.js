@@ -5,6 +5,7 @@ import { Button } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { JobForm, TextField } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
+import { explainFactorError } from "../../explanations.js";
 import { currentNamespace } from "../../router.js";
 import { TOTP } from "./coverage.js";
 import { SetupCode } from "./setup_code.js";
@@ -26,7 +27,10 @@ export async function enroll(methodID, person) {
 	const canTest = can(`${prefix}verify`, "update");
 	const state = { passcode: "" };
 	async function submit(close) {
-		if (canTest) await write(`${prefix}verify`, { ...body, passcode: state.passcode.replaceAll(" ", "") });
+		if (canTest)
+			await write(`${prefix}verify`, { ...body, passcode: state.passcode.replaceAll(" ", "") }).catch((error) => {
+				throw Object.assign(error, { message: explainFactorError(error) });
+			});
 		close(true);
 	}
 	const isFinished = await openDialog(person ? `Enroll ${person.title}` : "Enroll your device", (close) =>

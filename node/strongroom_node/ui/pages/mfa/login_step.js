@@ -3,6 +3,7 @@
 import { send } from "../../api.js";
 import { Button, Field, focus, Notice, Options, Standalone } from "../../components/basics.js";
 import { StatusRegion } from "../../components/status.js";
+import { explainFactorError } from "../../explanations.js";
 import { getAssertion, isNotEnrolled, requestChallenge } from "../../passkey.js";
 import { h } from "../../render.js";
 import { logIn } from "../../session.js";
@@ -39,9 +40,7 @@ export async function openMFAStep(requirement, onback) {
 async function run(step, action) {
 	if (step.isBusy) return;
 	Object.assign(step, { isBusy: true, error: "" });
-	await action().catch(({ message }) => {
-		step.error = message === "invalid request ID" ? "This login has expired. Go back, and log in again." : message;
-	});
+	await action().catch((error) => (step.error = explainFactorError(error)));
 	step.isBusy = false;
 }
 

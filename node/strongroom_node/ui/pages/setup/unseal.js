@@ -44,6 +44,15 @@ function refresh(state) {
 /** Check whether the shares must replace an auto-unseal seal that has failed. */
 const needsRecoveryUnseal = (seal) => Boolean(seal.seal_unavailable && seal.recovery_unseal && !seal.migration);
 
+function explainShareError(message, threshold) {
+	if (/^invalid key: (key is (short|long)er|invalid share length)|valid hex or base64/.test(message))
+		return "This is not a valid key share. Check that you copied all of it. Earlier shares still count.";
+	if (!/invalid key: /.test(message)) return message;
+	return threshold > 1
+		? "At least one of the shares is wrong. The server cannot tell which."
+		: "This share is wrong. It may be from another cluster, or from before a rekey.";
+}
+
 async function submit(state) {
 	if (state.isBusy) return;
 	Object.assign(state, { isBusy: true, error: "", message: null });
@@ -53,7 +62,7 @@ async function submit(state) {
 		seal = await write("sys/unseal", { key: state.share.trim(), ...options });
 		state.share = "";
 	} catch (error) {
-		state.error = error.message;
+		state.error = explainShareError(error.message, session.seal.t);
 	}
 	await refresh(state);
 	if (seal?.duplicate_share) state.message = ["warning", "This share was already entered, and counts only once."];
