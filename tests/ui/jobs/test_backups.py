@@ -31,7 +31,7 @@ def test_operator_schedules_a_snapshot_sees_it_verified_and_runs_a_drill(open_ta
         user.click("Backups and drills")
         user.click("Add a schedule")
         user.click("Save schedule")
-        expect(user.page.get_by_role("row").filter(has_text="daily")).to_contain_text("Verified")
+        expect(user.page.get_by_role("row").filter(has_text="daily")).to_contain_text("Needs attention")
         user.click("Run a drill")
         user.click("Start the drill")
         outcome = user.page.locator(".notice").filter(has_text=re.compile("^(Passed|Failed)"))
@@ -163,6 +163,7 @@ def test_page_shows_the_recoverable_period_the_seals_and_the_last_recovery_drill
         result = {"schedule": "daily", "loss_window_seconds": 5.04, "recovery_seconds": 12.3}
         result |= {"recovered_with": ['seal "main"'], "problems": ['seal "<b>hsm": cannot decrypt']}
         api.write("sys/drill/recovery", id=api.write("sys/drill/recovery/marker")["data"]["id"], **result)
+        assert any("the recovery drill of" in problem for problem in api.read(f"{PAGE}status/daily")["problems"])
         drills = api.read("sys/drill/recovery")
         drills["schedules"] |= {"new": None, "offsite": drills["latest"] | {"passed": True, "problems": []}}
         tab.page.route("**/v1/sys/drill/recovery", lambda route: route.fulfill(json={"data": drills}))
@@ -175,7 +176,7 @@ def test_page_shows_the_recoverable_period_the_seals_and_the_last_recovery_drill
             expect(item.locator(".home-check")).to_have_attribute("aria-label", state)
         tab.go(PAGE)
         for text in (
-            "Archiving daily: ",
+            "Not confirmed daily: ",
             "Unhealthy hsm",
             "Failed daily",
             "None new",
@@ -190,12 +191,13 @@ def test_page_shows_the_recoverable_period_the_seals_and_the_last_recovery_drill
         expect(bars).to_have_count(1)
 
         times = [(datetime.now(UTC) - timedelta(days=days)).isoformat() for days in (8, 4, 3, 1)]
-        broken = api.read(f"{PAGE}status/daily") | {"recovery_result": "bad", "gaps": ["a segment is missing"]}
+        broken = api.read(f"{PAGE}status/daily") | {"result": "bad", "problems": ["a segment is missing"]}
         broken["recoverable_periods"] = [{"from": times[0], "to": times[1]}, {"from": times[2], "to": times[3]}]
         tab.page.route("**/v1/**/status/daily", lambda route: route.fulfill(json={"data": broken}))
         tab.go("")
         tab.go(PAGE)
-        expect(section).to_contain_text(re.compile("Not recoverable daily.*2 separate periods.*a segment is missing"))
+        expect(section).to_contain_text(re.compile("Not recoverable daily.*2 separate periods"))
+        tab.expect_text("a segment is missing")
         first, second = (bar.bounding_box() for bar in bars.all())
         assert second["width"] == pytest.approx(first["width"] / 2, abs=2)
         assert second["x"] - first["x"] == pytest.approx(first["width"] * 5 / 4, abs=2)

@@ -9,6 +9,7 @@ import { loadNodeNames } from "../../node_names.js";
 import { isClustered } from "../cluster/monitor.js";
 import { createDrillSection } from "./drill.js";
 import { DRILL, DRILL_KEY } from "./drill_load.js";
+import { createBackUpButton, MARKER } from "./now.js";
 import { loadSeals, RECOVERY_DRILL, Recovery } from "./recovery.js";
 import { AddButton, CONFIG, isPending, NEW_SCHEDULE, Schedules, STATUS } from "./schedules.js";
 import { createFileSection, FORCE, SNAPSHOT, VERIFY } from "./snapshot_file.js";
@@ -20,7 +21,7 @@ const PENDING_INTERVAL_MS = 1000; // while a snapshot is being saved or verified
 async function load(signal, options = {}) {
 	const { keys } = await list(CONFIG, {}, signal, options);
 	const can = await loadCapabilities([
-		...[DRILL, DRILL_KEY, RECOVERY_DRILL, SNAPSHOT, VERIFY, FORCE, NEW_SCHEDULE],
+		...[DRILL, DRILL_KEY, RECOVERY_DRILL, MARKER, SNAPSHOT, VERIFY, FORCE, NEW_SCHEDULE],
 		...keys.flatMap((name) => [CONFIG + name, STATUS + name]),
 	]);
 	const readIfAllowed = (path) => (can(path, "read", "sudo") ? read(path, {}, signal, options) : null);
@@ -80,7 +81,8 @@ export default async function openBackups(page) {
 		refresh: async () =>
 			Object.assign(state, await load(page.signal, PREVIEW).catch((error) => ({ error })), { loadedAt: Date.now() }),
 	};
-	const FileSection = createFileSection(state, page.signal);
+	const files = createFileSection(state, page.signal);
+	const BackUpButton = createBackUpButton(state, files.saveAndVerify, page.signal);
 	const drills = createDrillSection(state, page);
 	page.every(PENDING_INTERVAL_MS, () => {
 		const isDue = state.schedules.some(isPending) || Date.now() - state.loadedAt >= POLL_INTERVAL_MS;
@@ -88,11 +90,15 @@ export default async function openBackups(page) {
 	});
 	return () =>
 		Page(
-			{ title: TITLE, requests: () => listRequests(state), actions: state.schedules.length > 0 && AddButton(state) },
+			{
+				title: TITLE,
+				requests: () => listRequests(state),
+				actions: [BackUpButton(), state.schedules.length > 0 && AddButton(state)],
+			},
 			state.error && Notice("danger", `This page is out of date: ${state.error.message}`),
 			Schedules(state),
 			Recovery(state),
-			FileSection(),
+			files.view(),
 			state.drill && drills.view(),
 		);
 }

@@ -8,6 +8,7 @@ import { Properties } from "../../components/table.js";
 import { formatTime } from "../../format.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
+import { isRecoverable, Verdict } from "./schedules.js";
 import { Timeline } from "./timeline.js";
 
 export const RECOVERY_DRILL = "sys/drill/recovery";
@@ -23,44 +24,30 @@ export const dependsOnOneKey = (seals) =>
 const Stack = (items) => h("div", { class: "stack tight" }, items);
 const Help = (...content) => h("p", { class: "help" }, content);
 
-function StateBadge(config, status) {
-	if (status.recovery_result === "bad") return Badge("danger", "Not recoverable");
-	if (status.last_archive_error) return Badge("danger", "Not archiving");
-	if (status.recovery_result === "not_verified") return Badge("warning", "Not checked");
-	return config.archive_log ? Badge("ok", "Archiving") : Badge("", "Snapshots only");
-}
-
 function Period({ name, config, status }) {
 	const periods = status.recoverable_periods;
-	const problems = new Set([status.recovery_error, status.last_archive_error, ...(status.gaps ?? [])].filter(Boolean));
-	const isCurrent = config.archive_log && status.recovery_result === "good" && !status.last_archive_error;
+	const isCurrent = config.archive_log && isRecoverable(status) && !status.last_archive_error;
 	return h(
 		"div",
 		null,
-		StateBadge(config, status),
-		` ${name}`,
+		!isRecoverable(status) && [Verdict(status), " "],
+		name,
 		periods.length > 0 && [
 			`: ${formatTime(periods[0].from)} to ${formatTime(periods.at(-1).to)}`,
 			config.archive_log && periods.length > 1 && `, in ${periods.length} separate periods`,
 			Timeline(periods, isCurrent),
 		],
-		[...problems].map((problem) => Help(problem)),
-		status.last_defect &&
-			!problems.has(status.last_defect) &&
-			Help("A defect was found ", Time(status.last_defect_time), `: ${status.last_defect}`),
-		status.last_retention_error && Help(`Expired backups were not deleted: ${status.last_retention_error}`),
+		!config.archive_log && Help("Only the times of its snapshots, because it does not archive the log."),
+		status.last_defect && Help("The last defect was found ", Time(status.last_defect_time), `: ${status.last_defect}`),
 		status.last_gap_time && Help("The log had a gap ", Time(status.last_gap_time), "."),
 		status.recovery_command && CodeBlock(status.recovery_command, "command"),
 	);
 }
 
 function Periods(schedules) {
-	const backups = schedules.filter(
-		({ config, status }) => config && status && (config.archive_log || status.recoverable_periods.length),
-	);
+	const backups = schedules.filter(({ config, status }) => config && status);
 	if (backups.length) return Stack(backups.map(Period));
-	if (schedules.some(({ config, status }) => !config || !status)) return Muted("Your token may not read the status.");
-	return schedules.length ? "Only the times of the snapshots. No schedule archives the log." : "None";
+	return schedules.length ? Muted("Your token may not read the status.") : "None";
 }
 
 function Seal({ name, healthy, configured, disabled, unhealthy_since: since }) {

@@ -1,6 +1,6 @@
 // The schedules of automatic snapshots: their latest results, and the form that adds or changes one.
 
-import { remove, write } from "../../api.js";
+import { list, read, remove, write } from "../../api.js";
 import { Badge, Button, Muted } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { createDuration } from "../../components/duration.js";
@@ -8,7 +8,8 @@ import { JobForm, PATH_SEGMENT, TextField } from "../../components/job_form.js";
 import { Empty, Section, Time } from "../../components/page.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
-import { formatSpan, pluralize } from "../../format.js";
+import { formatSpan, formatTimesIn, pluralize } from "../../format.js";
+import { mergeObjects } from "../../merge.js";
 import { h } from "../../render.js";
 import { CheckboxField, collectStorage, loadStorage, StorageFields } from "./storage.js";
 
@@ -18,20 +19,54 @@ export const STATUS = "sys/storage/raft/snapshot-auto/status/";
 export const NEW_SCHEDULE = `${CONFIG}daily`;
 const DEFAULTS = { interval: 86_400, retain: 7, storage_type: "local", path_prefix: "" };
 
-/** Return whether a schedule's first snapshot, its next one or a verification is in progress. */
+const TIMING_FIELDS = ["interval", "retain", "archive_log"];
+const CHECK_MS = 60_000; // the server lists the backups within this time after a snapshot
+/** The tone and the title of each `result` of a status. */
+const RESULTS = {
+	good: ["ok", "Verified"],
+	warning: ["warning", "Needs attention"],
+	unknown: ["warning", "Not confirmed"],
+	bad: ["danger", "Not recoverable"],
+};
+
+/** Return whether a schedule's status is about to change: a snapshot is being saved, verified or listed. */
 export const isPending = ({ status }) =>
-	Boolean(status && (status.snapshot_start || (!status.last_snapshot_error && !status.verified_result)));
+	Boolean(
+		status &&
+			(status.snapshot_start ||
+				(!status.last_snapshot_error && !status.verified_result) ||
+				(status.result === "unknown" && Date.now() - Date.parse(status.last_snapshot_end) < CHECK_MS)),
+	);
+
+export const isRecoverable = ({ result }) => result === "good" || result === "warning";
+
+/** Draw the server's verdict, which `operator backup status` prints too. The previous release sends none. */
+export function Verdict({ result }) {
+	const [tone, title] = RESULTS[result] ?? RESULTS.unknown;
+	return Badge(tone, title);
+}
 
 function Result({ status }) {
 	if (!status) return Muted("Your token may not read the status.");
-	const Problem = (tone, title, reason) => [Badge(tone, title), h("p", { class: "help" }, reason)];
-	if (status.consecutive_errors) return Problem("danger", "Failed", status.last_snapshot_error);
-	if (status.last_snapshot_error) return Problem("warning", "Paused", status.last_snapshot_error);
-	if (status.snapshot_start || !status.last_snapshot_end) return Badge("info", "Saving");
-	if (!status.verified_result) return Badge("info", "Verifying");
-	if (status.verified_result === "good") return Badge("ok", "Verified");
-	if (status.verified_result === "bad") return Problem("danger", "Cannot be restored", status.verified_error);
-	return Problem("warning", "Not verified", status.verified_error);
+	return [
+		Verdict(status),
+		status.snapshot_start && [" ", Badge("info", "Saving")],
+		status.problems?.map((problem) => h("p", { class: "help" }, formatTimesIn(problem))),
+	];
+}
+
+/** Return the fields to write: those that the user changed. Throws if a colleague has changed one of them too. */
+async function selectChanges(state, name, base, edited) {
+	const [current] = await Promise.all([read(CONFIG + name), state.refresh()]);
+	if (!current) throw new Error(`The schedule ${name} was deleted in the meantime.`);
+	const { conflicts } = mergeObjects(base, { ...base, ...edited }, current);
+	// The other fields of a destination mean nothing for another type.
+	const changes = Object.entries(edited).filter(([field, value]) => value !== base[field]);
+	if (current.storage_type !== base.storage_type && changes.some(([field]) => !TIMING_FIELDS.includes(field)))
+		conflicts.push("storage_type");
+	if (!conflicts.length) return Object.fromEntries(changes);
+	const theirs = [...new Set(conflicts)].map((field) => `${field} is now ${current[field]}`).join(", ");
+	throw new Error(`Someone else changed this schedule: ${theirs}. Open it again to change that.`);
 }
 
 function editSchedule(state, schedule) {
@@ -44,14 +79,17 @@ function editSchedule(state, schedule) {
 	const interval = createDuration({ id: "interval", label: "Interval", value: config.interval, required: true });
 	async function submit(close) {
 		const name = form.name.trim();
-		if (!schedule && state.schedules.some((other) => other.name === name))
-			throw new Error(`A schedule named ${name} already exists.`);
-		await write(CONFIG + name, {
-			interval: interval.value,
+		const edited = {
+			interval: interval.seconds || interval.value,
 			retain: Number(form.retain),
 			archive_log: Boolean(form.archive_log),
 			...collectStorage(form, schedule?.config),
-		});
+		};
+		if (!schedule && (await list(CONFIG)).keys.includes(name))
+			throw new Error(`A schedule named ${name} already exists.`);
+		const body = schedule ? await selectChanges(state, name, config, edited) : edited;
+		if (!Object.keys(body).length) return close();
+		await write(CONFIG + name, body);
 		await state.refresh();
 		close();
 		announce(schedule ? `Saved the schedule ${name}.` : `Added the schedule ${name}. Its first snapshot starts now.`);
@@ -104,7 +142,11 @@ export const AddButton = (state) =>
 const Name = ({ name, config }) => [
 	h("strong", null, name),
 	config &&
-		h("p", { class: "help" }, `Every ${formatSpan(config.interval).replace(/^1 /, "")}, retaining ${config.retain}`),
+		h(
+			"p",
+			{ class: "help" },
+			`Every ${formatSpan(config.interval).replace(/^1 (?=\w+$)/, "")}, retaining ${config.retain}`,
+		),
 ];
 
 const Latest = ({ status }) =>
@@ -126,7 +168,7 @@ export function Schedules(state) {
 			key: ({ name }) => name,
 			columns: [
 				{ title: "Schedule", class: "backups-name", cell: Name },
-				{ title: "Result", class: "backups-name", cell: Result },
+				{ title: "Result", class: "backups-result", cell: Result },
 				{ title: "Last snapshot", cell: Latest },
 				{
 					title: "Next",

@@ -35,7 +35,9 @@ async function saveSnapshot(local, signal) {
 	try {
 		const request = { method: "GET", path: SNAPSHOT, isBinary: true, timeoutMs: TRANSFER_TIMEOUT_MS, signal };
 		const { data } = await send({ ...request, isPreview: true }); // an approval cannot return a file
-		download(`strongroom-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}.snap`, data.file);
+		const file = new File([data.file], `strongroom-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}.snap`);
+		download(file.name, file);
+		return file;
 	} catch (error) {
 		if (!signal.aborted) throw error;
 	} finally {
@@ -47,6 +49,7 @@ const upload = (path, file, signal, query) =>
 	send({ method: "POST", path, query, body: file, timeoutMs: TRANSFER_TIMEOUT_MS, signal });
 
 async function verifyFile(state, local, file, signal) {
+	if (!file.size) return (local.chosen = { file, verdict: { result: "bad", error: "the file is empty" } });
 	const canVerify = state.can(VERIFY, "update");
 	const unverified = (error) => ({ result: "not_verified", error });
 	const chosen = (local.chosen = { file, verdict: canVerify ? null : unverified("your token may not verify it") });
@@ -112,12 +115,21 @@ function Restore({ can }, chosen) {
 	);
 }
 
-/** Return the view of the section. `state` is the page's, and `signal` cancels a download or a verification. */
+/** Return the `view` of the section, and `saveAndVerify`. `state` is the page's, and `signal` cancels a download or a verification. */
 export function createFileSection(state, signal) {
 	const local = { isSaving: false, chosen: null };
 	const onclick = reportErrors(() => saveSnapshot(local, signal));
 	const onfile = (_, file) => verifyFile(state, local, file, signal);
-	return () => {
+	async function saveAndVerify() {
+		const file = await saveSnapshot(local, signal);
+		if (!file) return;
+		await verifyFile(state, local, file, signal);
+		const { result, error } = local.chosen.verdict;
+		if (result === "good") announce(`Downloaded and verified ${file.name}.`);
+		else announce(`Downloaded ${file.name}, but it is not verified: ${error}`, result === "bad" ? "danger" : "warning");
+		local.chosen = null; // no restore is offered
+	}
+	function view() {
 		const canSave = state.can(SNAPSHOT, "read");
 		const canUpload = state.can(VERIFY, "update") || state.can(SNAPSHOT, "update");
 		const actions = [
@@ -136,5 +148,6 @@ export function createFileSection(state, signal) {
 				local.chosen && [Verdict(local.chosen), local.chosen.verdict && Restore(state, local.chosen)],
 			)
 		);
-	};
+	}
+	return { view, saveAndVerify };
 }

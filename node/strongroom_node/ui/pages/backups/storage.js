@@ -61,7 +61,9 @@ export function collectStorage(form, stored = {}) {
 	const values = { storage_type: form.storage_type, path_prefix: form.path_prefix.trim() };
 	if (!bucket) {
 		const directory = values.path_prefix || (stored.storage_type === "local" ? "" : form.name.trim());
-		return { ...values, path_prefix: directory, local_max_space: form.local_max_space.trim() };
+		const limit = form.local_max_space.trim();
+		const isStored = stored.local_max_space && limit === formatSize(stored.local_max_space);
+		return { ...values, path_prefix: directory, local_max_space: isStored ? stored.local_max_space : limit };
 	}
 	for (const [name, , { type }] of bucket.fields) {
 		const value = type === "checkbox" ? Boolean(form[name]) : (form[name] ?? "").trim();
