@@ -200,14 +200,16 @@ async function loadPage(state, signal) {
 		state.namespace = namespace;
 		loadWidgets(state);
 		refreshPagesWithData().then(redraw);
-	} else if (!route.path || !findPage(route.path)) {
+	} else if (!route.path || !findPage(route.path) || findMount(route.path)?.tainted) {
 		await refreshMounts();
 	}
+	const mount = findMount(route.path);
+	if (mount?.tainted) return (await import("./pages/mounts.js")).openTainted(mount);
 	const page = findPage(route.path, route.query);
 	const module = await page?.load();
 	signal.throwIfAborted();
 	state.id = page?.id;
-	if (page && !["system", undefined].includes(findMount(route.path)?.type)) recordVisit(route.path);
+	if (page && !["system", undefined].includes(mount?.type)) recordVisit(route.path);
 	if (page) return module.default((state.page = createContext(signal, route)));
 	const text = "No mount contains this path, or your token has no access to the mount.";
 	return () => Page({ title: route.path }, Empty({ icon: "search", title: "Nothing is mounted here", text }));

@@ -27,7 +27,7 @@ def test_operator_creates_a_ca_and_issues_finds_and_revokes_a_certificate(user, 
         user.tab.expect_text("maximum TTL rises from 32 days to 10 years")
         user.click("Create CA")
         user.type("Role name", "web")
-        user.type("Allowed domains", domain)
+        user.type("Allowed domains", f"*.{domain}")
         user.click("Create role")
         user.type("Common name", f"shop.{domain}")
         user.click("Issue")

@@ -13,9 +13,9 @@ const FILTER_FROM = 12;
 
 /**
  * Create a form. `values` are the current ones, and `submit(changes)` receives only the fields that the user changed.
- * `topics` are the sections of the optional fields (see topics.js). Returns `{view(button, ...otherButtons), isDirty, readChanges}`.
+ * `draft` has changes from another form. `topics` are the sections of the optional fields (see topics.js). Returns `{view(button, ...otherButtons), isDirty, readChanges}`.
  */
-export function createForm({ fields: declared, values = {}, submit, id = "field", topics = {} }) {
+export function createForm({ fields: declared, values = {}, draft = {}, submit, id = "field", topics = {} }) {
 	const fields = declared.filter((field) => !field.hasNoEffect);
 	const initial = Object.fromEntries(fields.map((field) => [field.name, formatField(field, values[field.name])]));
 	const state = {
@@ -31,6 +31,8 @@ export function createForm({ fields: declared, values = {}, submit, id = "field"
 	};
 	for (const field of fields.filter(({ required, enum: choices }) => required && choices))
 		state.texts[field.name] ||= String(field.default ?? field.enum[0]);
+	const drafted = fields.filter(({ name }) => name in draft);
+	for (const field of drafted) state.texts[field.name] = formatField(field, draft[field.name]);
 	const updateDefaults = trackDefaults(state, initial);
 	updateDefaults();
 	const pristine = { ...state.texts };
@@ -47,7 +49,7 @@ export function createForm({ fields: declared, values = {}, submit, id = "field"
 			field.isCommon ||
 			field.isShown ||
 			field.checkedUnless ||
-			leading.includes(field) ||
+			[...leading, ...drafted].includes(field) ||
 			isSet(field),
 	);
 	const sections = groupByTopic(

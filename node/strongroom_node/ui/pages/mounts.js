@@ -8,7 +8,7 @@ import { Table } from "../components/table.js";
 import { h } from "../render.js";
 import { link } from "../router.js";
 import { listPinnedMounts, togglePin } from "../shortlist.js";
-import { formatType } from "./mount_header.js";
+import { formatMountPath, formatType } from "./mount_header.js";
 
 const FILTER_FROM = 12;
 export const ENGINES = {
@@ -46,6 +46,15 @@ function PinButton({ path }) {
 		"aria-pressed": isPinned,
 		onclick: () => togglePin(path),
 	});
+}
+
+/** Return the page of any path in a mount whose removal or move has not finished. The server serves none of them. */
+export function openTainted(mount) {
+	const text =
+		"Its removal or move is in progress or was interrupted, and it serves no requests. If that lasts, Home lists a problem with the remedy.";
+	const action = Button({ icon: "settings", href: link(`${formatMountPath(mount)}/tune`) }, "Settings");
+	return () =>
+		Page({ title: mount.path }, Empty({ icon: "warning", title: "This mount is being removed", text, action }));
 }
 
 export default async function openMounts(page) {

@@ -64,7 +64,7 @@ export async function openAction(page) {
 		);
 }
 
-function createOperation({ endpoint, values, mount }, method, open, state) {
+function createOperation({ endpoint, values, mount, draft }, method, open, state) {
 	const inputs = { GET: endpoint.queryFields.filter((field) => !field.isSecret), POST: endpoint.fields, DELETE: [] }[
 		method
 	];
@@ -103,7 +103,13 @@ function createOperation({ endpoint, values, mount }, method, open, state) {
 		holdSecrets(state.once, endpoint, response);
 		announce(`${formatTitle(endpoint, mount.path)}: completed.`);
 	}
-	const form = createForm({ fields: [...open, ...inputs], submit, id: method.toLowerCase(), topics: endpoint.topics });
+	const form = createForm({
+		fields: [...open, ...inputs],
+		draft,
+		submit,
+		id: method.toLowerCase(),
+		topics: endpoint.topics,
+	});
 	return {
 		describe: () => buildRequest(form.readChanges()),
 		view: (index) => form.view({ text, kind: isIrreversible ? "danger" : index ? "" : "primary" }),

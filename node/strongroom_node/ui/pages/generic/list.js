@@ -23,6 +23,7 @@ import {
 	isOffered,
 	listStarters,
 } from "./common.js";
+import { describeDeletion } from "./deletion_effects.js";
 import { buildQuery, link } from "./routes.js";
 import { formatItemName, formatListTitle, formatNoun, formatTitle } from "./titles.js";
 
@@ -78,7 +79,7 @@ async function loadRows({ endpoint: { item }, values, signal }, rows, names) {
 	await Promise.all(names.map(loadRow));
 }
 
-async function deleteSelected({ endpoint, values }, selection, names) {
+async function deleteSelected({ endpoint, values, mount }, selection, names) {
 	const total = selection.size;
 	const count = pluralize(total, formatNoun(endpoint), "items");
 	async function run() {
@@ -90,7 +91,8 @@ async function deleteSelected({ endpoint, values }, selection, names) {
 		}
 		announce(`Deleted ${count}.`);
 	}
-	const text = `${names.join(", ")} will be deleted, with everything that depends on ${total > 1 ? "them" : "it"}.`;
+	const effect = describeDeletion(endpoint.item, mount);
+	const text = `${names.join(", ")} will be deleted.${effect && total > 1 ? " For each:" : ""}${effect}`;
 	await confirmAction({ title: `Delete ${count}?`, text, action: "Delete", name: "delete", run });
 	if (selection.size < total) reload();
 }

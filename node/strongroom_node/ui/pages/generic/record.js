@@ -12,6 +12,7 @@ import { fillTemplate, listRelated } from "../../openapi.js";
 import { h } from "../../render.js";
 import { offerRevert } from "../../undo.js";
 import { buildCrumbs, canOpen, EndpointLinks, formatTarget, isAllowed, isOffered, listSecrets } from "./common.js";
+import { describeDeletion, describeEndedAccess } from "./deletion_effects.js";
 import { link, navigate } from "./routes.js";
 import { formatItemName, formatListTitle, formatNoun, formatTitle } from "./titles.js";
 
@@ -166,16 +167,9 @@ export function isRestorable(endpoint, data, related, mountPath) {
 	);
 }
 
-/** Return what the deletion of an auth method's user or role ends, which no undo brings back; "" for other records. */
-function describeEndedAccess({ template }, mountPath) {
-	const kind = mountPath.startsWith("auth/") && template.match(/\/(users|roles?|certs)\/\{\w+\}$/)?.[1];
-	if (kind === "users") return " The user's tokens and leased secrets are revoked.";
-	return kind ? " Its tokens stop working, and their leased secrets run to their expiry." : "";
-}
-
 async function confirmDeletion({ endpoint, values, mount }, { path, name, data, canCreate, related }) {
 	const parent = endpoint.list ? `${fillTemplate(endpoint.list.template, values)}/` : mount.path;
-	const effect = describeEndedAccess(endpoint, mount.path);
+	const effect = describeDeletion(endpoint, mount);
 	const isReversible = canCreate && isRestorable(endpoint, data, related, mount.path);
 	async function run() {
 		if (!isReversible) return remove(path).then(() => announce(`Deleted ${name}.`));
@@ -193,8 +187,8 @@ async function confirmDeletion({ endpoint, values, mount }, { path, name, data, 
 		});
 	}
 	const text = isReversible
-		? "You can undo this afterwards."
-		: `${path} will be deleted, with everything that depends on it.${effect}`;
+		? `${path} will be deleted.${effect} You can undo this afterwards.`
+		: `${path} will be deleted.${effect}`;
 	const typed = isReversible ? null : path.split("/").at(-1);
 	if (await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name: typed, run })) navigate(parent);
 }

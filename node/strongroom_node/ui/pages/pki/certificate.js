@@ -35,7 +35,9 @@ export async function openCertificate({ mount, path, signal }, serial) {
 		return () => Page({ title: "Certificate", crumbs }, Empty({ icon: "search", title: "No such certificate", text }));
 	}
 	const certificate = parseCertificate(stored.certificate);
-	const issuer = issuers.find((candidate) => namesIssuer(certificate, candidate));
+	// A CA that was reissued with the same key still vouches for the certificate.
+	const candidates = issuers.filter((candidate) => namesIssuer(certificate, candidate));
+	const issuer = candidates.find(({ isRevoked }) => !isRevoked) ?? candidates[0];
 	const isIssuer = issuers.some((candidate) => candidate.serial === certificate.serial); // `revoke` rejects it
 	const isExpired = Date.parse(certificate.notAfter) < Date.now();
 	const isRevoked = stored.revocation_time > 0;
@@ -43,10 +45,18 @@ export async function openCertificate({ mount, path, signal }, serial) {
 	const revocation = { label: "Revoke", method: "POST", path: revokePath, body: { serial_number: certificate.serial } };
 	const blocks = [certificate.pem, ...(isIssuer ? [] : (issuer?.chain ?? []))];
 	const isPending = Date.parse(certificate.notBefore) > Date.now();
-	const status = isRevoked ? "Revoked" : isExpired ? "Expired" : isPending ? "Not valid yet" : "Valid";
+	const status = isRevoked
+		? "Revoked"
+		: isExpired
+			? "Expired"
+			: isPending
+				? "Not valid yet"
+				: issuer?.isRevoked
+					? "Issuer revoked"
+					: "Valid";
 	const header = {
 		title: formatCertificateName(certificate),
-		badge: Badge({ Valid: "ok", Revoked: "danger" }[status] ?? "warning", status),
+		badge: Badge({ Valid: "ok", Revoked: "danger", "Issuer revoked": "danger" }[status] ?? "warning", status),
 		crumbs,
 		requests: () => [{ label: "Read", method: "GET", path }, canRevoke && revocation],
 		actions: [

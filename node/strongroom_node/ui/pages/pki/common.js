@@ -8,6 +8,7 @@ import { Time } from "../../components/page.js";
 import { Moment, Value } from "../../components/record.js";
 import { Properties } from "../../components/table.js";
 import { h } from "../../render.js";
+import { readPreview } from "../preview.js";
 import { isRenewalDue, URGENT_DAYS } from "./expiry.js";
 import { parseCertificate } from "./x509.js";
 
@@ -15,14 +16,17 @@ export const SETUP_STEPS = ["Certificate authority", "Role", "First certificate"
 const ROLES_MAX = 1000;
 const SOON_DAYS = 30;
 
-/** Return the issuers of a mount, with their parsed certificates. Every token may read them. */
+/** Return the issuers of a mount, with their parsed certificates. Every token may read them, but not whether they are revoked. */
 export async function loadIssuers(mountPath, signal) {
 	const { keys, key_info: info } = await list(`${mountPath}issuers`, null, signal);
+	const formatPath = (id) => `${mountPath}issuer/${id}`;
+	const can = await loadCapabilities(keys.map(formatPath));
 	return Promise.all(
 		keys.map(async (id) => {
-			const { certificate, ca_chain: chain } = await read(`${mountPath}issuer/${id}/json`, null, signal);
+			const { certificate, ca_chain: chain } = await read(`${formatPath(id)}/json`, null, signal);
 			const { issuer_name: name, is_default: isDefault, key_id: keyID } = info[id];
-			return { ...parseCertificate(certificate), id, name, isDefault, hasKey: Boolean(keyID), chain };
+			const isRevoked = Boolean((await readPreview(can, formatPath(id), signal))?.revoked);
+			return { ...parseCertificate(certificate), id, name, isDefault, isRevoked, hasKey: Boolean(keyID), chain };
 		}),
 	);
 }

@@ -2,10 +2,13 @@
 
 import { loadCapabilities, send } from "../../api.js";
 import { Button, Field, Options } from "../../components/basics.js";
+import { download } from "../../components/files.js";
 import { createForm } from "../../components/form.js";
 import { Failure, Page, Section } from "../../components/page.js";
+import { Moment, Value } from "../../components/record.js";
 import { SecretValue } from "../../components/secret_value.js";
 import { createShownOnce } from "../../components/shown_once.js";
+import { reportErrors } from "../../components/status.js";
 import { Steps } from "../../components/steps.js";
 import { Properties } from "../../components/table.js";
 import { formatSpan } from "../../format.js";
@@ -18,6 +21,7 @@ import { parseCertificate } from "./x509.js";
 
 function describeDomains(role) {
 	if (role?.allow_any_name) return "This role allows any name.";
+	if (role?.allow_glob_domains && !role.allow_subdomains) return `This role allows ${role.allowed_domains.join(", ")}.`;
 	const scope = [role?.allow_bare_domains && "", role?.allow_subdomains && "subdomains of "].filter(
 		(text) => typeof text === "string",
 	);
@@ -50,7 +54,36 @@ const listFields = (role) =>
 				.filter(Boolean)
 				.join(" "),
 		},
-	].filter(Boolean);
+		{
+			name: "pkcs12_password",
+			label: "PKCS #12 password",
+			type: "string",
+			isSecret: true,
+			description: "With a password, you get a PKCS #12 keystore for Java or Windows, instead of PEM files.",
+		},
+	]
+		.filter(Boolean)
+		.map((field) => ({ ...field, isCommon: true }));
+
+function IssuedKeystore({ data, name }, once) {
+	function onclick() {
+		download(
+			`${name.replace(/[^\w.-]+/g, "_")}.p12`,
+			Uint8Array.from(atob(data.certificate), (byte) => byte.charCodeAt(0)),
+		);
+		once.release();
+	}
+	return Section(
+		{ title: `Issued ${name}` },
+		once.view(),
+		h("div", { class: "actions" }, Button({ kind: "primary", icon: "download", onclick }, "Download keystore")),
+		h("p", { class: "help" }, "The keystore has the certificate, its chain and the private key."),
+		Properties([
+			["Expires", Moment(data.expiration * 1000)],
+			["Serial number", Value("serial number", data.serial_number, {})],
+		]),
+	);
+}
 
 function Issued({ data, certificate }, once) {
 	const chain = [data.certificate, ...(data.ca_chain ?? [data.issuing_ca])];
@@ -72,6 +105,8 @@ function Issued({ data, certificate }, once) {
 	);
 }
 
+const addFormat = (changes) => (changes.pkcs12_password ? { ...changes, format: "pkcs12_bundle" } : changes);
+
 export async function openIssue(page, roleName) {
 	const { mount, path, query, signal } = page;
 	if (roleName.startsWith("{")) return openGenerated(page);
@@ -81,13 +116,30 @@ export async function openIssue(page, roleName) {
 	if (!can(path, "update")) return () => Page(header, Failure({ status: 403, request: { method: "POST", path } }));
 	const role = await readPreview(can, rolePath, signal);
 	const once = createShownOnce(page);
-	const buildRequest = (body) => ({ label: "Issue", method: "POST", path, body });
+	const buildRequest = (changes) => ({
+		label: "Issue",
+		method: "POST",
+		path,
+		body: addFormat(changes),
+		secrets: changes.pkcs12_password ? ["pkcs12_password"] : [],
+	});
 	let result = null;
+	let allOptions = null;
 	async function submit(changes) {
-		const response = await send(buildRequest(changes));
-		once.hold("private key", response.data.private_key);
-		result = { ...response, certificate: parseCertificate(response.data.certificate) };
+		const { data } = await send(buildRequest(changes));
+		if (changes.pkcs12_password) {
+			once.hold("keystore", data.certificate);
+			result = () => IssuedKeystore({ data, name: changes.common_name || data.serial_number }, once);
+		} else {
+			once.hold("private key", data.private_key);
+			const certificate = parseCertificate(data.certificate);
+			result = () => Issued({ data, certificate }, once);
+		}
 	}
+	// The route stays, because it could not carry what was typed, such as a password.
+	const showAll = reportErrors(async () => {
+		allOptions = await openGenerated({ ...page, draft: addFormat(form.readChanges()) });
+	});
 	const form = createForm({ fields: listFields(role), submit });
 	const roles = [...new Set([roleName, ...usable])].sort();
 	const onchange = (event) => navigate(`${mount.path}issue/${event.target.value}`);
@@ -98,6 +150,7 @@ export async function openIssue(page, roleName) {
 			Field({ id: "issue-role", label: "Role", tag: "select", value: roleName, onchange }, Options(roles)),
 		);
 	return () =>
+		allOptions?.() ??
 		Page(
 			{
 				...header,
@@ -106,10 +159,10 @@ export async function openIssue(page, roleName) {
 			},
 			query.view === "setup" && Steps(SETUP_STEPS, result ? SETUP_STEPS.length : 2),
 			result
-				? Issued(result, once)
+				? result()
 				: [
 						roles.length > 1 && RoleSelect(),
-						form.view({ text: "Issue" }, Button({ kind: "quiet", href: link(path, { view: "all" }) }, "All options")),
+						form.view({ text: "Issue" }, Button({ kind: "quiet", onclick: showAll }, "All options")),
 					],
 		);
 }

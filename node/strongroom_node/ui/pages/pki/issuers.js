@@ -1,14 +1,13 @@
 // The issuers of a mount, as a tree below the CAs that signed them.
 
 import { loadCapabilities, write } from "../../api.js";
-import { Badge, Button, Icon, Muted } from "../../components/basics.js";
+import { Badge, Button, Icon, Muted, Notice } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { Empty, Page } from "../../components/page.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { h } from "../../render.js";
 import { link, reload } from "../../router.js";
-import { readPreview } from "../preview.js";
 import { CertificateFields, DownloadButton, Expiry, formatCertificateName, loadIssuers } from "./common.js";
 import { listCAKinds } from "./create_ca.js";
 import { namesIssuer } from "./x509.js";
@@ -74,10 +73,7 @@ export async function openIssuers({ mount, header, can: canCreate, signal }) {
 	const issuers = await loadIssuers(mount.path, signal);
 	const formatPath = ({ id }) => `${mount.path}issuer/${id}`;
 	const can = await loadCapabilities([`${mount.path}config/issuers`, ...issuers.map(formatPath)]);
-	const isRevoked = async (path) => (await readPreview(can, path, signal))?.revoked;
-	const rows = arrangeTree(
-		await Promise.all(issuers.map(async (issuer) => ({ ...issuer, isRevoked: await isRevoked(formatPath(issuer)) }))),
-	);
+	const rows = arrangeTree(issuers);
 	const href = link(`${mount.path}issuers/`, { view: "create" });
 	const action =
 		listCAKinds(mount, canCreate).length > 0 && Button({ kind: "primary", icon: "plus", href }, "Add an issuer");
@@ -97,6 +93,8 @@ export async function openIssuers({ mount, header, can: canCreate, signal }) {
 	return () =>
 		Page(
 			{ ...header, actions: [header.actions, action], requests },
+			rows.some(({ isDefault, isRevoked }) => isDefault && isRevoked) &&
+				Notice("danger", "The default issuer is revoked, and issues nothing. Make another issuer the default."),
 			rows.length
 				? Table({ label: "Issuers", rows, key: ({ id }) => id, columns })
 				: Empty({ icon: "certificate", title: "No issuers yet", text: "An issuer is a CA that signs certificates." }),

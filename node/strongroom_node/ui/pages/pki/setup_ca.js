@@ -130,6 +130,9 @@ export async function openCASetup(page, isFirst) {
 	}
 	async function submit() {
 		if (!(getValidity().seconds > 0)) throw new Error("Enter how long the CA is valid, such as 10 years.");
+		// A colleague may have set the URLs, or a longer TTL, since the page opened.
+		const { maxTTL, needsURLs } = await loadCAOptions(page);
+		Object.assign(options, { maxTTL, needsURLs: needsURLs && options.needsURLs });
 		const csr = await createCA(mount, getPlan());
 		if (csr) Object.assign(state, { csr, bundle: "" });
 		else await complete();

@@ -10,7 +10,7 @@ import { requireUnchanged } from "../../undo.js";
 import { SETUP_STEPS } from "./common.js";
 
 const DAY_SECONDS = 86_400;
-const VALUES = { allow_subdomains: true, allow_bare_domains: true, ttl: 30 * DAY_SECONDS, max_ttl: 90 * DAY_SECONDS };
+const VALUES = { allow_subdomains: false, allow_bare_domains: true, ttl: 30 * DAY_SECONDS, max_ttl: 90 * DAY_SECONDS };
 // The server's defaults allow these, although nothing in the form would say so.
 const FIXED = { key_type: "ec", allow_localhost: false, allow_wildcard_certificates: false, allow_ip_sans: false };
 const FIELDS = [
@@ -27,7 +27,8 @@ const FIELDS = [
 		type: "array",
 		isCommaSeparated: true,
 		required: true,
-		description: "Such as example.com. The role uses ECDSA keys. Wildcards and IP addresses can be allowed later.",
+		description:
+			"Such as shop.example.com, or *.example.com for all names below it. The role uses ECDSA keys. Wildcard certificates and IP addresses can be allowed later.",
 	},
 	{ name: "allow_bare_domains", label: "Allow the domains themselves", type: "boolean" },
 	{ name: "allow_subdomains", label: "Allow their subdomains", type: "boolean" },
@@ -38,7 +39,8 @@ const FIELDS = [
 export function openRoleSetup(page) {
 	const { mount, header, can } = page;
 	function buildRequest({ name = "", ...changes }) {
-		const body = { ...FIXED, ...VALUES, ...changes };
+		const hasGlob = [changes.allowed_domains].flat().join().includes("*");
+		const body = { ...FIXED, ...VALUES, ...changes, allow_glob_domains: hasGlob };
 		return { label: "Create role", method: "POST", name, path: `${mount.path}roles/${name || "NAME"}`, body };
 	}
 	async function submit(changes) {
