@@ -11,7 +11,7 @@ const FACTOR_ERRORS = [
 	],
 	[
 		/MFA credentials not supplied or incorrect/,
-		"This passcode is wrong. Enter the one that your app shows now.",
+		"This passcode is incorrect. Enter the one that your app shows now.",
 	],
 ];
 

@@ -32,7 +32,7 @@ def log_in(open_tab, mount):
 @pytest.mark.parametrize(
     ("is_enrolled", "message"),
     [
-        (True, "This passcode is wrong. Enter the one that your app shows now."),
+        (True, "This passcode is incorrect. Enter the one that your app shows now."),
         (False, "Ask an administrator to enroll"),
     ],
 )
