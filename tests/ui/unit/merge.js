@@ -9,7 +9,7 @@ export function changesToDifferentKeysAreBothKept(assertEqual) {
 
 export function onlyDifferentChangesToOneKeyConflict(assertEqual) {
 	const base = { same: 1, changed: 1, removed: 1 };
-	const edited = { same: 2, changed: 2, removed: 2, added: 2 };
+	const edited = { same: 2, changed: 2, added: 2, removed: 2 };
 	assertEqual(mergeObjects(base, edited, { same: 2, changed: 3, added: 3 }), {
 		merged: edited,
 		conflicts: ["added", "changed", "removed"],
