@@ -77,7 +77,10 @@ def describe_group_change(source: IndexReader, before: Group | None, after: Grou
             f'the members of the group "{before.name}" no longer get its policies {", ".join(lost_policies)}'
         )
     if before.name != after.name and _is_in_use(source, before):
-        warnings.append(f'policy templates and OIDC claims no longer match the group\'s former name "{before.name}"')
+        warnings.append(
+            f'control groups, policy templates and OIDC claims no longer match the group\'s former name "{before.name}"'
+            ", so its members cannot approve the requests that name it"
+        )
     if _loses_values(before.metadata, after.metadata) and _is_in_use(source, before):
         warnings.append(f'policy templates no longer match the former metadata of the group "{before.name}"')
     return warnings

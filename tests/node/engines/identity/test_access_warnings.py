@@ -74,6 +74,7 @@ async def send(node, ids, command):
         ("update identity/group name=staff member_entity_ids={bob}", "member_entity_ids does not list have left"),
         ("update identity/group name=staff member_group_ids={admins}", "member_group_ids does not list have left"),
         ("update identity/group/id/{admins} name=other", 'former name "admins"'),
+        ("update identity/group/id/{admins} name=other", "control groups"),
         ("delete identity/group/name/staff", 'the deleted group "staff"'),
         ("delete identity/group/id/{admins}", 'the deleted group "admins"'),
     ],
