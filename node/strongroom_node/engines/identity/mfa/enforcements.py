@@ -27,7 +27,7 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Create an enforcement, or update the provided fields. Raise BadRequest for a target that does not exist."""
+    """Create an enforcement, or update the provided fields. Raise BadRequest for a new target that does not exist."""
     name = validate_name(request.fields["name"])
     lists_by_field = {field: tuple(request.get(field, [])) for field in ("mfa_method_ids", *_TARGET_FIELDS)}
     changes: dict[str, Any] = {field: value for field, value in lists_by_field.items() if request.has(field)}
@@ -46,7 +46,11 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             )
         return after
 
-    await _validate_targets(engine, lists_by_field)
+    # A target that was deleted since stays listed, and must not block a change of the others.
+    stored = engine.store.mfa.get_enforcement(name)
+    await _validate_targets(
+        engine, {field: set(lists_by_field[field]).difference(getattr(stored, field, ())) for field in _TARGET_FIELDS}
+    )
     await engine.store.mfa.put_enforcement(name, apply_fields)
     has_token_target = _count_token_targets(
         engine, request.get("auth_method_types", ()), request.get("auth_method_accessors", ())
@@ -59,7 +63,7 @@ def _count_token_targets(engine: IdentityEngine, types: Iterable[str], accessors
     return [*types, *(mount.type for mount in mounts)].count(_TOKEN_AUTH_TYPE)
 
 
-async def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tuple[str, ...]]) -> None:
+async def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, set[str]]) -> None:
     """Raise BadRequest for an unknown target, because a misspelled one would protect nothing."""
     store = engine.store
     mounts = [engine.find_mount(accessor) for accessor in targets_by_field["auth_method_accessors"]]

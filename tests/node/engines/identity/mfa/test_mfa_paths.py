@@ -165,6 +165,18 @@ async def test_enforcement_without_valid_methods_and_targets_is_rejected(identit
         await identity.request("update", "mfa/login-enforcement/all", {"mfa_method_ids": [method], **data})
 
 
+@pytest.mark.parametrize("kind", ["group", "entity"])
+async def test_enforcement_with_a_deleted_target_can_be_changed_but_accepts_no_new_unknown_one(identity, kind):
+    field, path = f"identity_{kind}_ids", "mfa/login-enforcement/all"
+    deleted, added = [(await identity.body("update", kind, {"name": name}))["id"] for name in ("deleted", "added")]
+    await identity.request("update", path, {"mfa_method_ids": [await create_method(identity)], field: [deleted]})
+    await identity.request("delete", f"{kind}/id/{deleted}")
+    await identity.request("update", path, {field: [deleted, added]})
+    assert added in (await identity.body("read", path))[field]
+    with pytest.raises(BadRequest, match="ids doesn't exist"):
+        await identity.request("update", path, {field: [deleted, UNKNOWN_ID]})
+
+
 async def test_totp_secret_is_returned_only_when_it_is_generated(identity):
     method = await create_method(identity, issuer="i", method_name="phone")
     entity = (await identity.body("update", "entity", {"name": "ann"}))["id"]
