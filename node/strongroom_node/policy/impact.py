@@ -1,15 +1,23 @@
 """Decide how a policy change affects a request whose parameters are unknown. No I/O."""
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from enum import StrEnum
-from typing import Any
+from typing import Any, Final
 
 from strongroom_node.policy import capability
-from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.query import Query, add_equivalent_conditions, find_blocking_equivalent
 from strongroom_node.policy.rules import ControlGroup, PathRule, Policy
 from strongroom_node.sdk.request import Operation
+
+_TEMPLATE: Final = re.compile(r"\{\{[^{}]*\}\}")
+_WILDCARD: Final = re.compile(r"(?<![^/])\+(?![^/])|\*$")
+_ANY_NAME: Final = "\x00"
+"""Stands for the value of a template or a wildcard. No rule names it."""
+_OPERATIONS: Final = tuple(map(Operation, ("read", "list", "scan", "create", "update", "patch", "delete")))
 
 
 class Effect(StrEnum):
@@ -92,6 +100,40 @@ def list_changed_patterns(before: Iterable[Policy], after: Iterable[Policy]) -> 
     """Return the paths of the rules that were added, removed or modified."""
     old, new = _group_rules(before), _group_rules(after)
     return {key[1] for key in old.keys() | new.keys() if old.get(key) != new.get(key)}
+
+
+def list_lifted_conditions(before: Policy, after: Policy, now: float) -> dict[str, list[str]]:
+    """Map each changed pattern on which a policy stops requiring "approval" or "MFA" to what it stops requiring.
+
+    A more specific rule lifts the conditions of a wider one in the same policy, whether or not a request was counted.
+    """
+    if not any(rule.has_conditions for rule in before.rules):
+        return {}
+    old, new = (compile_policies([_fill_templates(policy)], now) for policy in (before, after))
+    lifted = {}
+    for pattern in sorted(list_changed_patterns([before], [after])):
+        path = _WILDCARD.sub(_ANY_NAME, _TEMPLATE.sub(_ANY_NAME, pattern))
+        names = {name for operation in _OPERATIONS for name in _compare_conditions(old, new, operation, path)}
+        if names:
+            lifted[pattern] = sorted(names, key=str.lower)
+    return lifted
+
+
+def _fill_templates(policy: Policy) -> Policy:
+    return replace(
+        policy, rules=tuple(replace(rule, path=_TEMPLATE.sub(_ANY_NAME, rule.path)) for rule in policy.rules)
+    )
+
+
+def _compare_conditions(old: ACL, new: ACL, operation: Operation, path: str) -> Sequence[str]:
+    """Return the kinds of condition that only `old` has, unless `new` denies. Another policy may grant the path."""
+    permission = new.find_permission(operation, path)
+    if permission is not None and permission.bits & capability.DENY:
+        return ()
+    kinds = zip(
+        ("approval", "MFA"), old.find_conditions(operation, path), new.find_conditions(operation, path), strict=True
+    )
+    return [name for name, had, has in kinds if had and not has]
 
 
 def _group_rules(policies: Iterable[Policy]) -> dict[tuple[str, str], list[PathRule]]:

@@ -59,6 +59,11 @@ def _try_policy(context: Context) -> int:
     else:
         _print_changes(context, name, data)
     warn_uncovered(context, data.get("uncovered", []))
+    for row in data.get("lifted_conditions", []):
+        conditions = " and ".join(row["conditions"])
+        context.streams.print_stderr(
+            escape_controls(f'The policy would no longer require {conditions} for "{row["path"]}".')
+        )
     if data.get("unknown_policies") and not flags.get_bool("new"):
         # `is_held` means that a role, user, group, entity or token references the policy.
         is_attached = bool(data["totals"]["requests"] or data["unknown_policies"][0]["is_held"])
@@ -97,7 +102,8 @@ def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, 
     del totals["callers"]
     changes.sort(key=lambda change: (list(_EFFECT_LABELS).index(change["effect"]), -change["requests"]))
     report = {"from": start_time, "totals": dict(totals), "changes": changes[: context.flags.get_int("limit")]}
-    return report | {"unknown_policies": data.get("unknown_policies", []), "uncovered": uncovered}
+    report |= {name: data.get(name, []) for name in ("unknown_policies", "lifted_conditions")}
+    return report | {"uncovered": uncovered}
 
 
 def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:

@@ -21,6 +21,7 @@ from strongroom_node.policy.impact import (
     assess_change,
     assess_denial_change,
     list_changed_patterns,
+    list_lifted_conditions,
     may_match_prefix_partially,
 )
 from strongroom_node.policy.query import Query
@@ -192,8 +193,14 @@ class _PolicyEvaluation:
             self.changes = self.rank_changes(RESULTS_MAX)
 
     def rank_changes(self, limit: int) -> list[tuple[Effect, Counter]]:
-        """Return the most severe changes, and among them those with the most requests."""
-        return heapq.nlargest(limit, self.changes, key=lambda change: (_SEVERITY[change[0]], change[1][1].requests))
+        """Return the most severe changes, and among them those with the most requests.
+
+        Each caller's first change is selected before any second one, so that a busy caller does not hide the others.
+        """
+        ranked = sorted(self.changes, key=lambda change: (-_SEVERITY[change[0]], -change[1][1].requests))
+        firsts = set({key.caller.owner: index for index, (_, (key, _)) in reversed(list(enumerate(ranked)))}.values())
+        selected = sorted(range(len(ranked)), key=lambda index: index not in firsts)[:limit]
+        return [ranked[index] for index in sorted(selected)]
 
     def _assess_effect(self, before: ACL, after: ACL, key: CounterKey) -> Effect | None:
         if key.kind is not PathKind.EXACT:
@@ -261,7 +268,27 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
         {"name": name, "is_held": not has_supplied_requests and await is_policy_attached(engine, request, name)}
         for name in sorted(proposed.keys() - {policy.name for policy in before})
     ]
-    return query.build_response(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown_policies)
+    return query.build_response(
+        totals=dict(evaluation.totals),
+        changes=changes,
+        unknown_policies=unknown_policies,
+        lifted_conditions=(await _describe_lifted_conditions(query, before, after))[:RESULTS_MAX],
+    )
+
+
+async def _describe_lifted_conditions(
+    query: UsageQuery, before: list[Policy], after: list[Policy]
+) -> list[dict[str, Any]]:
+    """Describe where a policy stops requiring approval or MFA. This reveals its paths, so the caller must read it."""
+    engine = query.engine
+    proposed = {policy.name: policy for policy in after}
+    rows = []
+    for old in before:
+        if (await query.authorizer.load_decision(Operation.READ, f"sys/policies/acl/{old.name}")).allowed:
+            pair = [old, proposed[old.name]]
+            lifted = await run_in_thread_if_large(engine, pair, list_lifted_conditions, *pair, engine.components.now())
+            rows += [{"policy": old.name, "path": path, "conditions": names} for path, names in lifted.items()]
+    return rows
 
 
 def _may_have_policy(caller: Caller, names: Mapping[str, object]) -> bool:
@@ -372,6 +399,7 @@ PATHS: Final = (
             "totals": Map("The numbers of callers and requests, and of the hidden, denied, allowed and unknown ones."),
             "changes": AnyValue("Changes, with effect, caller, operation, path, requests, last_time and summary."),
             "unknown_policies": AnyValue("The proposed policies that do not exist yet, with name and is_held."),
+            "lifted_conditions": AnyValue("The rules that drop approval or MFA, with policy, path and conditions."),
         },
         reaches=Reach.CHECKED_BY_HANDLER,
         help="Show which recent requests a policy change would deny or allow.",

@@ -75,6 +75,38 @@ async def test_policy_try_reports_an_added_or_removed_condition(node, before, af
     assert [(change["effect"], " ".join(change["summary"].split()[:2])) for change in changes] == expected
 
 
+OWN_FOLDER = rule("secret/{{identity.entity.name}}/*", "read", extra=GROUP)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        (APPROVED, APPROVED + rule(PATH, "read"), {PATH: ["approval"]}),
+        (APPROVED, APPROVED + rule("secret/data/+/db", "read"), {"secret/data/+/db": ["approval"]}),
+        (MFA, PLAIN, {"secret/*": ["MFA"]}),
+        (APPROVED, "", {"secret/*": ["approval"]}),
+        (OWN_FOLDER, "", {"secret/{{identity.entity.name}}/*": ["approval"]}),
+        (APPROVED, APPROVED + rule(PATH, "read", extra=GROUP), {}),
+        (APPROVED, APPROVED + rule(PATH, "deny"), {}),
+        (APPROVED, APPROVED + rule("secret/*", "delete"), {}),
+        (APPROVED, APPROVED + rule("secrets/a", "read"), {}),
+    ],
+)
+async def test_policy_try_reports_a_lifted_condition_without_any_request(node, before, after, expected):
+    await node.policy("app", before)
+    response = await node.request("update", "sys/policies/try", proposed_policies={"app": after})
+    assert {row["path"]: row["conditions"] for row in response.data["lifted_conditions"]} == expected
+
+
+@pytest.mark.parametrize("may_read", [False, True])
+async def test_lifted_conditions_are_reported_only_to_a_reader_of_the_policy(node, may_read):
+    on_policy = rule("sys/policies/acl/approved", "update", *["read"] * may_read)
+    await node.policy("reviewer", rule("sys/policies/try", "update", "sudo") + on_policy)
+    token = await node.token("reviewer")
+    response = await node.request("update", "sys/policies/try", token, proposed_policies={"approved": ""})
+    assert bool(response.data["lifted_conditions"]) == may_read
+
+
 @pytest.mark.parametrize(
     ("text", "outcome"), [(PLAIN, "allow"), (APPROVED, "needs_approval"), (MFA, "needs_mfa"), (rule("x"), "deny")]
 )

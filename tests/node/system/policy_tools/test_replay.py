@@ -85,6 +85,15 @@ async def test_policy_try_changes_nothing_and_reports_the_deciding_line(node):
     assert (await try_policy(node, "", since="1h"))["changes"] == []
 
 
+async def test_busy_caller_does_not_push_the_others_beyond_the_limit(node):
+    await node.policy("app", READ_TEAM)
+    busy = [{"path": f"secret/data/team/{number}", "caller": "busy", "requests": 9 - number} for number in range(5)]
+    rows = [*busy, {"path": "secret/data/team/db", "caller": "rare"}]
+    requests = [{"operation": "read", "policies": ["app"], **row} for row in rows]
+    data = await try_policy(node, "", requests=requests, limit=3)
+    assert [change["requests"] for change in data["changes"]] == [9, 8, 1]
+
+
 async def test_changed_parameter_constraint_is_reported_as_unknown_and_an_unchanged_one_is_not(node):
     constrained = rule("sys/tools/random", "update", extra='allowed_parameters = { "bytes" = [] }')
     await node.policy("app", constrained)
