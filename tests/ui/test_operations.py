@@ -35,6 +35,7 @@ def test_policy_author_previews_saves_and_undoes_the_rule_suggested_for_another_
     tab.click("Explain")
     expect(tab.page.get_by_role("row").filter(has_text="secret/data/team/*")).to_contain_text("Decides")
     assert user.token not in f"{copy_as(tab)} {tab.page.url} {tab.page.content()}"
+    tab.page.get_by_label("Add it to").select_option(label=user.read("auth/token/lookup-self")["policies"][1])
     tab.click("Preview")
     expect(tab.page.locator("dialog .notice.ok")).to_contain_text("Allowed")
     assert user.send("GET", "secret/data/team/db")[0] == 403
@@ -63,7 +64,7 @@ def test_explain_page_finds_a_person_by_username_and_uses_the_policies_of_their_
     tab.click("Check a request")
     tab.fill("API path", "secret/data/team/other")
     tab.click("Explain")
-    expect(tab.page.get_by_label("Add it to")).to_have_value(name)
+    expect(tab.page.get_by_label("Add it to")).to_have_value(f"only-{name}-{entity[:8]}")
 
 
 def test_secret_can_be_searched_filtered_and_opened_by_keyboard(tab, api):

@@ -4,7 +4,7 @@ import { list, loadCapabilities, PREVIEW } from "./api.js";
 import { catalog, findMount } from "./catalog.js";
 import { redraw } from "./render.js";
 
-/** @typedef {{value: string, name: string, detail?: string, isDenied?: boolean}} Choice */
+/** @typedef {{value: string, name: string, detail?: string, isDenied?: boolean, isDisabled?: boolean}} Choice */
 /**
  * `key` identifies the list in the cache. `target` returns a value's route. With `isID`, values mean nothing to people.
  * @typedef {{key: string, noun: string, load: () => Promise<Choice[]>, target?: (value: string, choice?: Choice) => string, isID?: boolean}} Source

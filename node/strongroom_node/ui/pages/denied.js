@@ -1,9 +1,7 @@
 // Why a request is denied: the deciding rules, a rule that allows it, and a preview of a policy with that rule.
 
-import { loadCapabilities, read, write } from "../api.js";
+import { loadCapabilities, write } from "../api.js";
 import { Badge, Button, Field, Notice, Options } from "../components/basics.js";
-import { confirmAction } from "../components/dialog.js";
-import { TextDiff } from "../components/diff.js";
 import { CodeBlock, Empty, Failure, Page, Section } from "../components/page.js";
 import { createPicker } from "../components/picker.js";
 import { reportErrors } from "../components/status.js";
@@ -11,9 +9,9 @@ import { Table } from "../components/table.js";
 import { POLICIES as POLICY_NAMES } from "../references.js";
 import { h } from "../render.js";
 import { link } from "../router.js";
-import { offerRevert, requireUnchanged } from "../undo.js";
-import { PEOPLE, readLoginPolicies } from "./people/directory.js";
-import { replaceText } from "./policies/store.js";
+import { session } from "../session.js";
+import { PEOPLE, readLogin } from "./people/directory.js";
+import { listTargets, previewRule, Verdict } from "./policies/suggested_rule.js";
 
 const PATH = "sys/explain";
 const POLICIES = "sys/policies/acl/";
@@ -57,24 +55,26 @@ function buildRequest(state) {
 	};
 }
 
+/** Return the parameters that open the page with the same caller. A token stays out of the browser's history. */
+function buildQuery({ subject }, /** @type {any} */ { path, operation, entity_id: entity, policies, accessor }) {
+	// An empty parameter would be omitted, which means that the policies are filled in.
+	const caller = { entity, policies: policies && (policies.join(",") || ","), accessor };
+	return { path, operation, ...caller, caller: subject === "token" ? subject : null };
+}
+
 async function explain(state) {
 	await state.loginPoliciesLoaded;
 	const body = (state.body = buildBody(state));
 	const outcome = { result: null, error: null };
-	history.replaceState(null, "", link(PATH, { path: body.path, operation: body.operation }));
+	if (!state.signal.aborted) history.replaceState(null, "", link(PATH, buildQuery(state, body)));
 	try {
 		const result = (await write(PATH, body)).data;
-		const can = await loadCapabilities(result.policies.map((name) => POLICIES + name));
-		// Every token has the default policy, so it is the last choice for a new rule.
-		const editable = result.policies
-			.filter((name) => name !== "root" && can(POLICIES + name, "read", "update"))
-			.sort((a, b) => Number(a === "default") - Number(b === "default"));
-		Object.assign(outcome, {
-			result,
-			can,
-			editable,
-			policy: editable.find((name) => name === result.rules[0]?.policy) ?? editable[0],
-		});
+		const entityID = state.subject ? body.entity_id : session.token.entity_id;
+		const [can, targets] = await Promise.all([
+			loadCapabilities(result.policies.map((name) => POLICIES + name)),
+			result.suggested_rule ? listTargets(result.policies, entityID) : [],
+		]);
+		Object.assign(outcome, { result, can, targets, policy: targets.find(({ entity }) => entity)?.name ?? "" });
 	} catch (error) {
 		outcome.error = error;
 	}
@@ -82,43 +82,15 @@ async function explain(state) {
 }
 
 async function preview(state) {
-	const { policy: name, body, result } = state;
-	const readText = async () => (await read(POLICIES + name))?.policy ?? null;
-	const before = await readText();
-	if (before.trimStart().startsWith("{")) throw new Error(`The policy ${name} is JSON. Add the rule in its editor.`);
-	const after = `${before.trimEnd()}\n\n${result.suggested_rule.trimEnd()}\n`;
-	const { data } = await write(PATH, { ...body, proposed_policies: { [name]: after } });
-	const text = [
-		Verdict(data, "With this change: "),
-		TextDiff(before, after),
-		h(
-			"p",
-			{ class: "muted" },
-			`Nothing has been saved yet. The change applies to every token with the policy ${name}.`,
-		),
-	];
-	async function run() {
-		await requireUnchanged(readText, before, name);
-		await replaceText(name, after);
-		await offerRevert({
-			name,
-			path: POLICIES + name,
-			staysOnPage: true,
-			text: `Saved policy ${name}.`,
-			effect: "Undo restores the previous text.",
-			read: readText,
-			revert: () => replaceText(name, before),
-			afterUndo: () => state.signal.aborted || explain(state),
-		});
-	}
-	if (await confirmAction({ title: `Preview of ${name}`, text, action: "Save policy", kind: "primary", run }))
-		await explain(state);
+	const { body, result, signal } = state;
+	const target = state.targets.find(({ name }) => name === state.policy);
+	const explainWith = async (policies) => (await write(PATH, { ...body, proposed_policies: policies })).data;
+	const onchange = () => signal.aborted || explain(state);
+	await previewRule({ target, rule: result.suggested_rule, explainWith, onchange });
 }
 
-const Verdict = ({ allowed, summary }, prefix) => Notice(allowed ? "ok" : "danger", prefix, h("strong", null, summary));
-
 function Result(state) {
-	const { result, can, editable } = state;
+	const { result, can, targets } = state;
 	const Policy = (name) => (can(POLICIES + name, "read") ? h("a", { href: link(POLICIES + name) }, name) : name);
 	const rows = [
 		...result.rules.map((rule) => ({ ...rule, effect: Badge(result.allowed ? "ok" : "danger", "Decides") })),
@@ -162,7 +134,7 @@ function Result(state) {
 			Section(
 				{ title: "Add this rule to allow it" },
 				CodeBlock(result.suggested_rule.trimEnd(), "rule"),
-				editable.length
+				targets.length
 					? h(
 							"form",
 							{ class: "inline", onsubmit: reportErrors(() => preview(state)) },
@@ -171,10 +143,11 @@ function Result(state) {
 									id: "policy",
 									label: "Add it to",
 									tag: "select",
+									required: true,
 									value: state.policy,
 									onchange: (event) => (state.policy = event.target.value),
 								},
-								Options(editable),
+								Options([["", "Choose a policy"], ...targets.map(({ name, label }) => [name, label])]),
 							),
 							Button({ type: "submit" }, "Preview"),
 						)
@@ -186,8 +159,10 @@ function Result(state) {
 // An entity lacks the policies that a login adds to its token. Without them, an allowed request is explained as denied.
 function createEntityPickers(state, query) {
 	async function loadLoginPolicies([id]) {
-		const policies = id ? await readLoginPolicies(id) : [];
-		if (id === state.entity.values[0]) state.loginPolicies.values = policies;
+		const login = id ? await readLogin(id) : null;
+		if (id !== state.entity.values[0]) return;
+		state.login = login;
+		state.loginPolicies.values = login?.policies ?? [];
 	}
 	state.entity = createPicker({
 		id: "entity",
@@ -203,10 +178,18 @@ function createEntityPickers(state, query) {
 		label: "Policies from their login",
 		source: POLICY_NAMES,
 		values: splitNames(query.policies ?? ""),
-		help: "Their own and their groups' policies always count. Those of a password login are filled in, if you may read the user. For other auth methods, add those of the role.",
+		help: "Their own and their groups' policies always count. These are those of the user or role.",
 	});
 	return query.entity && !query.policies && loadLoginPolicies([query.entity]);
 }
+
+const LoginSource = ({ path }) =>
+	path
+		? h("p", { class: "help" }, "Filled in from ", h("a", { href: link(path) }, path), ".")
+		: Notice(
+				"warning",
+				"No user or role of their login was found that you may read. Add its policies, or a denial can be wrong.",
+			);
 
 function Form(state, can) {
 	const bind = (id, label, props, ...options) =>
@@ -241,7 +224,7 @@ function Form(state, can) {
 								type: state.subject === "token" ? "password" : "text",
 							}),
 			),
-		isEntity && state.loginPolicies.view(),
+		isEntity && [state.loginPolicies.view(), state.login && LoginSource(state.login)],
 		state.error?.status === 400 && Notice("danger", state.error.message),
 		h("div", null, Button({ kind: "primary", type: "submit" }, "Explain")),
 	);
@@ -249,10 +232,11 @@ function Form(state, can) {
 
 export default async function openDenied({ query, signal }) {
 	const operation = OPERATIONS.includes(query.operation) ? query.operation : "read";
-	const subject = query.entity ? "entity_id" : query.policies ? "policies" : "";
-	const state = { signal, path: query.path ?? "", operation, subject, value: query.policies ?? "" };
+	const named = { entity_id: query.entity, policies: query.policies, accessor: query.accessor, token: query.caller };
+	const subject = Object.keys(named).find((name) => named[name]) ?? "";
+	const state = { signal, path: query.path ?? "", operation, subject, value: query.policies ?? query.accessor ?? "" };
 	await createEntityPickers(state, query);
-	const [can] = await Promise.all([loadCapabilities([PATH]), state.path && explain(state)]);
+	const [can] = await Promise.all([loadCapabilities([PATH]), state.path && subject !== "token" && explain(state)]);
 	const Outcome = () =>
 		state.result
 			? Result(state)

@@ -12,6 +12,7 @@ export const GROUP = "identity/group/id/";
 const ALIASES = "identity/entity-alias/id/";
 const TYPES_NAMED_BY_ID = ["approle", "kubernetes", "ldap", "oidc", "jwt"];
 const PAGE_KEYS = 5000;
+const ROLES_MAX = 200; // read one by one to find the role of a service account
 const CONCURRENT_READS = 6; // as many as a browser sends to one server
 const MACHINE_TYPES = ["approle", "aws", "azure", "cert", "gcp", "kubernetes"];
 const GENERATED_NAME = /^entity_[0-9a-f]{8}(\.\w+)?$|^entity_[0-9a-f-]{36}$/;
@@ -65,14 +66,40 @@ export function formatTypedName(entity) {
 export const findUserPath = ({ mount_type: type, mount_path: mount, name }) =>
 	type === "userpass" && mount && !name.includes("/") ? `${mount}users/${name.toLowerCase()}` : null;
 
-/** Return the policies that an entity's next login adds to its token, as far as its first readable user shows them. */
-export async function readLoginPolicies(id) {
+/** Return the paths of the users or roles through which an alias may log in. Kubernetes does not record its role. */
+async function listLoginPaths(alias) {
+	const { mount_type: type, mount_path: mount, metadata } = alias;
+	const role = metadata?.role_name ?? metadata?.role;
+	if (!mount) return [];
+	if (type !== "kubernetes") return [findUserPath(alias) ?? (role && `${mount}role/${role}`)].filter(Boolean);
+	const base = `${mount}role/`;
+	if (!(await loadCapabilities([base]))(base, "list")) return [];
+	return (await list(base, { limit: ROLES_MAX })).keys.map((name) => base + name);
+}
+
+function admitsAlias(role, { mount_type: type, metadata }) {
+	const binds = (field, name) => role[field]?.some((bound) => bound === "*" || bound === name);
+	return (
+		type !== "kubernetes" ||
+		(binds("bound_service_account_names", metadata?.service_account_name) &&
+			binds("bound_service_account_namespaces", metadata?.service_account_namespace))
+	);
+}
+
+/** Return the `policies` that an entity's next login adds, and the `path` of the first readable user or role that has them. */
+export async function readLogin(id) {
 	const entity = (await loadCapabilities([ENTITY + id]))(ENTITY + id, "read") ? await read(ENTITY + id) : null;
-	const paths = entity?.aliases.map(findUserPath).filter(Boolean) ?? [];
-	const can = await loadCapabilities(paths);
-	const path = paths.find((user) => can(user, "read"));
-	const user = path ? await read(path) : null;
-	return [...new Set([...(user?.token_no_default_policy ? [] : ["default"]), ...(user?.token_policies ?? [])])];
+	for (const alias of entity?.aliases ?? []) {
+		const paths = await listLoginPaths(alias);
+		const can = await loadCapabilities(paths);
+		for (const path of paths.filter((candidate) => can(candidate, "read"))) {
+			const role = await read(path);
+			if (!role || !admitsAlias(role, alias)) continue;
+			const policies = [...(role.token_no_default_policy ? [] : ["default"]), ...(role.token_policies ?? [])];
+			return { path, policies: [...new Set(policies)] };
+		}
+	}
+	return { path: null, policies: ["default"] };
 }
 
 // The list of entities omits the metadata of aliases, which has the names of people, roles and service accounts.
@@ -116,10 +143,11 @@ export const PEOPLE = {
 	target: (id) => ENTITY + id,
 	async load() {
 		if (!(await loadCapabilities([ENTITY]))(ENTITY, "list")) throw new Error("The token may not list entities.");
-		return (await listEntities()).map(({ id, title, aliases }) => ({
+		return (await listEntities()).map(({ id, title, aliases, disabled }) => ({
 			value: id,
 			name: title,
-			detail: aliases[0]?.mount_path,
+			detail: disabled ? "Disabled" : aliases[0]?.mount_path,
+			isDisabled: disabled,
 		}));
 	},
 };

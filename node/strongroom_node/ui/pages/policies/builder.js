@@ -33,8 +33,8 @@ function describePath(path, mount) {
 }
 
 /**
- * Return the view of the builder. `onadd` receives the text of the new rules.
- * @param {{signal: AbortSignal, onadd: (rules: string) => void}} options
+ * Return the view of the builder. `onadd` receives the choice (see `buildRules`).
+ * @param {{signal: AbortSignal, onadd: (choice: any) => void}} options
  */
 export function createBuilder({ signal, onadd }) {
 	const complete = createPathCompleter({ isAPIPath: false, signal });
@@ -47,12 +47,12 @@ export function createBuilder({ signal, onadd }) {
 		if (path === getPath()) state.suggestions = suggestions.filter((suggestion) => suggestion !== path);
 		redraw();
 	}
-	function build() {
+	function getChoice() {
 		const capabilities = CAPABILITIES.filter((name) => state.capabilities.has(name));
-		return buildRules({ path: getPath(), level: state.level, capabilities }, catalog.mounts);
+		return { path: getPath(), level: state.level, capabilities };
 	}
 	function onsubmit() {
-		onadd(build());
+		onadd(getChoice());
 		setPath("");
 	}
 	function Suggestion(path) {
@@ -92,7 +92,7 @@ export function createBuilder({ signal, onadd }) {
 						Options(Object.keys(KV_LEVELS)),
 					)
 				: getPath() && Capabilities(state.capabilities),
-			getPath() && h("pre", { class: "policy-preview" }, build()),
+			getPath() && h("pre", { class: "policy-preview" }, buildRules(getChoice(), catalog.mounts)),
 			h("div", null, Button({ icon: "plus", type: "submit" }, "Add rule")),
 		);
 	};

@@ -10,8 +10,10 @@ import { runJob } from "../../jobs.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { PolicyWarning } from "../people/team_names.js";
+import { applyRules, mergePolicy } from "./blocks.js";
 import { createBuilder } from "./builder.js";
 import { createPolicyCompleter } from "./completion.js";
+import { listHolderNames } from "./holders.js";
 import { loadImpact, TRY_PATH } from "./impact.js";
 import { checkRules, isJSON, locateErrors } from "./rules.js";
 import { BASE, buildCrumbs, isParseError, readText, savePolicy } from "./store.js";
@@ -22,22 +24,31 @@ const HELP = "HCL or JSON. Paths and capabilities complete as you type. + matche
 export const Warnings = (warnings) =>
 	warnings.length > 0 && Notice("warning", warnings.map(({ line, message }) => `Line ${line}: ${message}`).join("\n"));
 
-/** Ask for confirmation, and save. Resolves to whether the policy was saved. */
-async function reviewAndSave({ name, before, text, signal }) {
-	const warnings = checkRules(text, catalog.mounts);
-	// The diff is against the current text, so a concurrent change is never overwritten unseen.
+function ConcurrentChange(before, current, conflicts) {
+	if (current === before) return null;
+	if (current === null)
+		return Notice("warning", "The policy was deleted while you edited it. Saving creates it again.");
+	if (!conflicts.length) return Notice("info", "The policy was changed while you edited it. Both changes are kept.");
+	const places = new Intl.ListFormat("en").format(conflicts);
+	return Notice("warning", `The policy was changed while you edited it. Saving overwrites that change in ${places}.`);
+}
+
+/** Ask for confirmation, and save the user's changes onto the current text. Resolves to whether the policy was saved. */
+async function reviewAndSave({ name, before, edited, signal }) {
 	const current = before === null ? null : await readText(name);
+	const { merged: text, conflicts } = mergePolicy(before, edited, current ?? before);
+	const warnings = checkRules(text, catalog.mounts);
 	if (before !== null || warnings.length) {
 		const impact = before === null ? null : await loadImpact(name, text, signal);
-		const review = [
-			current !== before &&
-				Notice("warning", "The policy was changed while you edited it. This diff would revert that change."),
+		const review = () => [
+			ConcurrentChange(before, current, conflicts),
 			Warnings(warnings),
 			impact?.(),
 			TextDiff(current ?? "", text),
 		];
 		const question = { title: "Review changes", text: review, action: "Save", kind: "primary", run() {} };
 		if (!(await confirmAction(question))) return false;
+		if (before !== null && (await readText(name)) !== current) return reviewAndSave({ name, before, edited, signal });
 	}
 	await savePolicy(name, current, text);
 	return true;
@@ -51,7 +62,7 @@ async function reviewAndSave({ name, before, text, signal }) {
 export async function openEditor(page, existing) {
 	const { signal } = page;
 	const [before] = await Promise.all([existing ? readText(existing) : null, refreshMounts()]);
-	const state = { name: existing, error: null, isBusy: false, isSaved: false };
+	const state = { name: existing, holders: null, error: null, isBusy: false, isSaved: false };
 	const editor = createCodeEditor({
 		id: "policy",
 		label: "Rules",
@@ -66,7 +77,7 @@ export async function openEditor(page, existing) {
 	});
 	const builder = createBuilder({
 		signal,
-		onadd: (rules) => (editor.value = editor.value.trim() ? `${editor.value.trimEnd()}\n\n${rules}` : rules),
+		onadd: (choice) => (editor.value = applyRules(editor.value, choice, catalog.mounts)),
 	});
 	page.guard(() => !state.isSaved && editor.value !== (before ?? ""));
 	const getName = () => state.name.trim().toLowerCase();
@@ -74,7 +85,7 @@ export async function openEditor(page, existing) {
 		if (state.isBusy) return;
 		Object.assign(state, { error: null, isBusy: true });
 		try {
-			state.isSaved = await runJob(() => reviewAndSave({ name: getName(), before, text: editor.value, signal }));
+			state.isSaved = await runJob(() => reviewAndSave({ name: getName(), before, edited: editor.value, signal }));
 			if (state.isSaved) navigate(BASE + getName());
 		} catch (error) {
 			state.error = error;
@@ -124,6 +135,11 @@ function Fields(state, editor, existing) {
 	const { error } = state;
 	const errors = error && isParseError(error) ? locateErrors(error.message, editor.value) : [];
 	const message = error && !errors.length && [error.message, " ", WhyDenied(error)];
+	async function loadHolders() {
+		const { name } = state;
+		const holders = await listHolderNames(name.trim().toLowerCase()).catch(() => null); // the save reports a bad name
+		if (name === state.name) state.holders = holders;
+	}
 	const isNameError = !existing && /already exists|name/.test(error?.message ?? "");
 	return [
 		!existing &&
@@ -135,8 +151,11 @@ function Fields(state, editor, existing) {
 				value: state.name,
 				oncreate: focus,
 				error: isNameError && message,
-				oninput: (event) => (state.name = event.target.value),
+				oninput: (event) => Object.assign(state, { name: event.target.value, holders: null }),
+				onchange: loadHolders,
 			}),
+		state.holders?.length > 0 &&
+			Notice("warning", `These name this policy already, and get its rules at once: ${state.holders.join(", ")}.`),
 		editor.view({ error: !isNameError && message, problems: [...errors, ...checkRules(editor.value, catalog.mounts)] }),
 	];
 }

@@ -1,6 +1,6 @@
 // The roles, users, groups and entities that hold a policy.
 
-import { PREVIEW, read } from "../../api.js";
+import { loadCapabilities, PREVIEW, read } from "../../api.js";
 import { findMount } from "../../catalog.js";
 import { Icon, Notice } from "../../components/basics.js";
 import { Section } from "../../components/page.js";
@@ -20,6 +20,33 @@ function describeKind({ kind, path }) {
 	return `${noun ?? "Role"} of ${mount || "an auth method"}`;
 }
 
+// A token role whose pattern matches a name, such as `*`, gives that policy to no token by itself.
+async function namesPolicy({ path }, name) {
+	if (!path.startsWith("auth/token/roles/")) return true;
+	const role = (await loadCapabilities([path]))(path, "read") && (await read(path, {}, null, PREVIEW));
+	return !role || role.allowed_policies.includes(name);
+}
+
+/**
+ * Return the names of those who hold a policy, which need not exist, or null if the token may not find out.
+ * @param {string} name
+ * @param {string} [exceptPath] The path of a holder to omit.
+ */
+export async function listHolderNames(name, exceptPath) {
+	if (!(await loadCapabilities([HOLDERS + name]))(HOLDERS + name, "read", "sudo")) return null;
+	const data = await read(HOLDERS + name, {}, null, PREVIEW);
+	if (!data) return null;
+	const names = [];
+	for (const holder of data.holders.filter(({ path }) => path !== exceptPath)) {
+		const kind = describeKind(holder).replace(/^./, (letter) => letter.toLowerCase());
+		if (await namesPolicy(holder, name)) names.push(`${holder.path.split("/").at(-1)} (${kind})`);
+	}
+	const omitted = countOmitted(data);
+	return omitted ? [...names, pluralize(omitted, "other holder")] : names;
+}
+
+const countOmitted = ({ holders, totals }) => totals.holders + totals.hidden_holders - holders.length;
+
 const COLUMNS = [
 	{
 		title: "Name",
@@ -30,7 +57,7 @@ const COLUMNS = [
 ];
 
 function Holders({ holders, totals }) {
-	const omitted = totals.holders + totals.hidden_holders - holders.length;
+	const omitted = countOmitted({ holders, totals });
 	return [
 		holders.length > 0 && Table({ label: "Holders", columns: COLUMNS, rows: holders }),
 		h(

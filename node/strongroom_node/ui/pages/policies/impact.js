@@ -8,23 +8,55 @@ import { Table } from "../../components/table.js";
 import { formatTimesIn, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { Caller } from "../people/caller.js";
+import { hasGeneratedName } from "../people/directory.js";
 import { BASE, isParseError } from "./store.js";
 
 export const TRY_PATH = "sys/policies/try";
-const CHANGES_MAX = 20;
+const CHANGES_MAX = 1000; // the server's limit; it returns a change of every caller before a second one of any
+const REQUESTS_PER_CALLER = 3;
 const EFFECTS = { denied: ["danger", "Denied"], unknown: ["warning", "Undecided"], allowed: ["ok", "Allowed"] };
+const Requests = (changes) => [
+	changes
+		.slice(0, REQUESTS_PER_CALLER)
+		.map(({ operation, path, summary }) => h("div", { title: summary }, h("code", null, `${operation} ${path}`))),
+	changes.length > REQUESTS_PER_CALLER && h("p", { class: "help" }, `and ${changes.length - REQUESTS_PER_CALLER} more`),
+];
+// The recorded name of a person who logs in through a role is that of the role.
+const formatCaller = ({ name, entity_display_name: person }) =>
+	person && !hasGeneratedName({ name: person }) ? person : name;
+// A row has the changes of one caller with one effect.
 const COLUMNS = [
-	{ title: "Caller", cell: (row) => Caller(row.caller.entity_id, row.caller.name) },
-	{ title: "Request", cell: (row) => h("code", null, `${row.operation} ${row.path}`) },
-	{ title: "Last sent", class: "policy-short", cell: (row) => Time(row.last_time) },
+	{ title: "Caller", cell: ([{ caller }]) => Caller(caller.entity_id, formatCaller(caller)) },
+	{ title: "Requests", cell: Requests },
+	{
+		title: "Last sent",
+		class: "policy-short",
+		cell: (changes) => Time(Math.max(...changes.map((change) => Date.parse(change.last_time)))),
+	},
 	{
 		title: "From now on",
 		class: "policy-short",
-		cell: ({ effect, summary }) => h("span", { title: summary }, Badge(EFFECTS[effect][0], EFFECTS[effect][1])),
+		cell: ([{ effect }]) => Badge(EFFECTS[effect][0], EFFECTS[effect][1]),
 	},
 ];
 
-function Verdict({ requests, callers, denied, unknown, hidden }) {
+const LiftedConditions = (lifted) =>
+	lifted.length > 0 &&
+	Notice(
+		"danger",
+		lifted.map(({ path, conditions }) =>
+			h(
+				"p",
+				null,
+				h("strong", null, `This policy would no longer require ${conditions.join(" and ")}`),
+				" for ",
+				h("code", null, path),
+				".",
+			),
+		),
+	);
+
+function Verdict({ requests, callers, denied, unknown, hidden, allowed }, hasWarning) {
 	const total = `${pluralize(requests, "recent request")} of ${pluralize(callers, "caller")}`;
 	const gaps = [
 		unknown > 0 && ` ${pluralize(unknown, "request")} cannot be decided.`,
@@ -34,7 +66,8 @@ function Verdict({ requests, callers, denied, unknown, hidden }) {
 		return Notice("danger", h("strong", null, `${denied.toLocaleString("en")} of ${total} would be denied.`), gaps);
 	if (unknown || hidden) return Notice("warning", `Of ${total}, none is known to be denied.`, gaps);
 	if (!requests) return Notice("info", "No request with this policy was counted in the last 30 days.");
-	return Notice("ok", `Of ${total}, none would be denied.`);
+	const gain = allowed > 0 && ` ${pluralize(allowed, "request")} would be newly allowed.`;
+	return Notice(gain || hasWarning ? "info" : "ok", `Of ${total}, none would be denied.`, gain);
 }
 
 /**
@@ -56,10 +89,13 @@ export async function loadImpact(name, text, signal) {
 			signal,
 			OWN_WARNINGS,
 		);
+		const lifted = data.lifted_conditions ?? []; // the previous release does not report them
+		const rows = [...Map.groupBy(data.changes, ({ caller, effect }) => `${effect} ${caller.id}`).values()];
 		return () => [
-			Verdict(data.totals),
-			data.changes.length > 0 && Table({ label: "Affected requests", columns: COLUMNS, rows: data.changes }),
-			data.changes.length === CHANGES_MAX && h("p", { class: "help" }, `Only the first ${CHANGES_MAX} are shown.`),
+			LiftedConditions(lifted),
+			Verdict(data.totals, lifted.length > 0),
+			rows.length > 0 && Table({ label: "Affected requests", columns: COLUMNS, rows }),
+			data.changes.length === CHANGES_MAX && h("p", { class: "help" }, `Only ${CHANGES_MAX} requests are included.`),
 			warnings?.length > 0 && h("p", { class: "help" }, formatTimesIn(warnings.join(" "))),
 		];
 	} catch (error) {

@@ -8,6 +8,7 @@ import { tokenize } from "../../highlight.js";
 
 export const CAPABILITIES = ["create", "read", "update", "patch", "delete", "list", "sudo", "deny"];
 export const KV_SECTIONS = ["data", "metadata", "delete", "undelete", "destroy", "subkeys"];
+export const OVERRIDE_COMMENT = "# Overrides wider rules.\n";
 const KV_ROOTS = [...KV_SECTIONS, "config"];
 
 // Only the most specific rule applies, so each level names every section that can change a secret. Otherwise a folder
@@ -126,7 +127,7 @@ export function buildRules({ path, level, capabilities }, mounts) {
 	if (!isVersioned(mount)) return formatBlock(pattern, select(plain));
 	const blocks = Object.entries(sections).map(([section, names]) => {
 		const block = formatBlock(`${mount.path}${section}/${pattern.slice(mount.path.length)}`, select(names));
-		return names.length ? block : `# Overrides wider rules.\n${block}`;
+		return names.length ? block : OVERRIDE_COMMENT + block;
 	});
 	return [...blocks, ...tools.map((tool) => formatBlock(tool, ["update"]))].join("\n");
 }
