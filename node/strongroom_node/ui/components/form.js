@@ -4,9 +4,9 @@ import { encodeBase64, findNamedField, formatField, isEmpty, parseField } from "
 import { runJob } from "../jobs.js";
 import { h, redraw } from "../render.js";
 import { groupByTopic } from "../topics.js";
-import { Button, Notice } from "./basics.js";
+import { Button } from "./basics.js";
 import { createControl } from "./form_controls.js";
-import { WhyDenied } from "./page.js";
+import { FormError } from "./job_form.js";
 
 const LEADING_FIELDS = 4; // shown if a path declares no common fields
 const FILTER_FROM = 12;
@@ -88,7 +88,8 @@ export function createForm({ fields: declared, values = {}, draft = {}, submit, 
 			}
 		} catch (error) {
 			const isBlank = ({ name }) => state.texts[name] === "";
-			const field = error.status !== 403 && (error.field ?? findNamedField(fields, error.message, isBlank)?.name);
+			const isAboutField = error.status !== 403 && !error.overwrite;
+			const field = isAboutField && (error.field ?? findNamedField(fields, error.message, isBlank)?.name);
 			Object.assign(state, { isSaved: false }, field ? { errors: { [field]: error.message } } : { error });
 		}
 		state.isBusy = false;
@@ -102,7 +103,7 @@ export function createForm({ fields: declared, values = {}, draft = {}, submit, 
 			{ onsubmit },
 			main.map((field) => Control(state, field)),
 			sections.length > 0 && Sections(state, sections),
-			state.error && Notice("danger", state.error.message, " ", WhyDenied(state.error)),
+			state.error && FormError(state.error),
 			h(
 				"div",
 				{ class: "actions" },

@@ -5,6 +5,18 @@ import { h } from "../render.js";
 import { Button, Field, Notice, Options } from "./basics.js";
 import { WhyDenied } from "./page.js";
 
+/** Draw why a form was not saved. After a conflict (see merge.js), only a button of its own overwrites the other change. */
+export function FormError(/** @type {any} */ error) {
+	function onclick({ currentTarget }) {
+		error.overwrite();
+		currentTarget.form.requestSubmit();
+	}
+	return [
+		Notice("danger", error.message, " ", WhyDenied(error)),
+		error.overwrite && h("div", null, Button({ kind: "danger", onclick }, "Overwrite with my value")),
+	];
+}
+
 /**
  * Draw a form around `fields`. It keeps `isBusy` and `error` in `state`, and shows what `submit` throws.
  * @param {{state: any, action: string, kind?: string, submit: () => unknown, others?: any}} options
@@ -24,7 +36,7 @@ export function JobForm({ state, action, kind = "primary", submit, others }, ...
 		"form",
 		{ onsubmit },
 		fields,
-		state.error && Notice("danger", state.error.message, " ", WhyDenied(state.error)),
+		state.error && FormError(state.error),
 		h("div", { class: "actions" }, Button({ kind, type: "submit", busy: state.isBusy }, action), others),
 	);
 }

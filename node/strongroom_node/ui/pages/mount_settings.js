@@ -9,10 +9,11 @@ import { Empty, Page, Section } from "../components/page.js";
 import { Record } from "../components/record.js";
 import { announce } from "../components/status.js";
 import { formatField, parseField } from "../field_values.js";
+import { createRebase } from "../merge.js";
 import { describeMount } from "../openapi.js";
 import { h } from "../render.js";
 import { link, navigate, reload } from "../router.js";
-import { offerRevert, requireUnchanged } from "../undo.js";
+import { offerRevert } from "../undo.js";
 import { canDisable, findTunePath, formatMountPath, formatType, listMountPaths } from "./mount_header.js";
 
 const TTLS = ["default_lease_ttl", "max_lease_ttl"];
@@ -59,12 +60,13 @@ export default async function openSettings(page) {
 		sudo: writePath.startsWith("sys/auth/"),
 		body: Object.fromEntries(Object.entries(changes).map(([name, value]) => [name, value || (RESETS[name] ?? value)])),
 	});
-	async function submit(changes) {
-		await requireUnchanged(readValues, values, mount.path);
+	const rebase = createRebase({ name: mount.path, base: values, read: readValues, fields });
+	async function submit(edited) {
+		const { changes, current } = await rebase(edited);
 		await send(buildRequest(changes));
 		const previous = fields
 			.filter(({ name }) => name in changes)
-			.map((field) => [field.name, values[field.name] ?? parseField(field, formatField(field, undefined))]);
+			.map((field) => [field.name, current[field.name] ?? parseField(field, formatField(field, undefined))]);
 		await offerRevert({
 			name: mount.path,
 			path: page.path,

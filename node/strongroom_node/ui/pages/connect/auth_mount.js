@@ -4,8 +4,10 @@ import { loadCapabilities, PREVIEW, read, remove, write } from "../../api.js";
 import { catalog, findMount, refreshMounts } from "../../catalog.js";
 import { Notice } from "../../components/basics.js";
 import { TextField } from "../../components/job_form.js";
+import { isEqual } from "../../diff.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
+import { requireUnchanged } from "../../undo.js";
 import { ensureMount, parseName } from "./resources.js";
 import { removeFieldNames } from "./test_login.js";
 
@@ -31,7 +33,7 @@ async function readConfigs(types, signal) {
  */
 export async function loadAuthMount(page, { title, types }, { name, help, isListed = false }) {
 	const configured = await readConfigs(types, page.signal);
-	const state = { mount: page.query.mount ?? name, isSaved: false };
+	const state = { mount: page.query.mount ?? name, isSaved: false, written: null, stored: null };
 	const getName = () => state.mount.trim().toLowerCase().replace(/\/$/, "");
 	const getPath = () => `auth/${getName()}/`;
 	const isReused = () => configured.has(getPath());
@@ -40,11 +42,15 @@ export async function loadAuthMount(page, { title, types }, { name, help, isList
 		if (!findMount(path)) parseName(getName(), "The mount path");
 		if (isReused()) return;
 		const config = buildConfig();
+		const readConfig = () => read(`${path}config`);
+		// After Back. A write replaces the whole configuration, with credentials that cannot be read and so not merged.
+		if (isEqual(config, state.written)) return;
+		if (state.isSaved) await requireUnchanged(readConfig, state.stored, `The configuration of ${path}`);
 		await refreshMounts();
 		const isNew = !findMount(path);
 		await ensureMount(path, types, { description: title, config: isListed ? { listing_visibility: "unauth" } : {} });
 		try {
-			if (!state.isSaved && isConfigured(await read(`${path}config`)))
+			if (!state.isSaved && isConfigured(await readConfig()))
 				throw new Error(`${path} has a configuration already. Choose another path, or reload this page.`);
 			await write(`${path}config`, config);
 		} catch (error) {
@@ -53,7 +59,7 @@ export async function loadAuthMount(page, { title, types }, { name, help, isList
 			if (reason) error.message = `The issuer cannot be used: ${removeFieldNames(reason)}`;
 			throw error;
 		}
-		state.isSaved = true;
+		Object.assign(state, { isSaved: true, written: config, stored: await readConfig() });
 	}
 	const view = (...fields) => [
 		TextField(state, "mount", "Mount path", { required: true, readonly: state.isSaved, help }),

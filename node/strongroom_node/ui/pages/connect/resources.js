@@ -3,8 +3,12 @@
 import { read, remove, write } from "../../api.js";
 import { findMount, refreshMounts } from "../../catalog.js";
 import { runWithRollback } from "../../components/job_form.js";
+import { isEmpty } from "../../field_values.js";
+import { createRebase, selectChanges } from "../../merge.js";
 import { invalidateChoices } from "../../references.js";
 import { requireUnchanged } from "../../undo.js";
+import { listHolderNames } from "../policies/holders.js";
+import { BASE as POLICIES } from "../policies/store.js";
 
 /** @typedef {{what: string, path: string, body: object}} Resource `what` names it in messages: "policy shop". */
 /** @typedef {(what: string, revert: () => Promise<unknown>) => void} OnUndo Registers how to revert a change. */
@@ -57,23 +61,51 @@ export async function updateShared({ what, path, body }, before, onUndo) {
 	});
 }
 
+async function requireUnused({ what, path }) {
+	if (await read(path)) throw new Error(`The ${what} already exists. Choose another name.`);
+	const holders = path.startsWith(POLICIES) ? await listHolderNames(path.slice(POLICIES.length)) : null;
+	if (holders?.length)
+		throw new Error(
+			`The ${what} does not exist, but these name it and would get its access: ${holders.join(", ")}. Choose another name, or remove it from them.`,
+		);
+}
+
+/** Return a function that writes a later body of a resource that was just written, and keeps what others change. */
+async function createUpdater({ what, path, body: written }) {
+	// The guide's own lists are the base, because they lack what a colleague added before an earlier update.
+	const lists = Object.entries(written).filter(([, value]) => Array.isArray(value));
+	const base = { ...(await read(path)), ...Object.fromEntries(lists) };
+	const rebase = createRebase({ name: `The ${what}`, base, read: () => read(path) });
+	return async (body) => {
+		const { changes, current } = await rebase(selectChanges(written, body));
+		// Some roles reset a field that a write omits.
+		const unchanged = Object.keys(body).map((key) => [key, current[key] ?? body[key]]);
+		if (!isEmpty(changes)) await write(path, { ...Object.fromEntries(unchanged), ...changes });
+	};
+}
+
 /**
  * Return `save(resources)`, which creates all of them or none. A later call, after the user has gone back, updates
  * them, and deletes those that are no longer listed. A second argument, `apply(onUndo)`, makes further changes, which a
  * later call reverts first.
  */
 export function createSaver() {
-	let saved = new Set();
+	const updaters = new Map();
 	let reverts = [];
 	return async (/** @type {(Resource | false | null | undefined)[]} */ candidates, apply = async (_onUndo) => {}) => {
 		const resources = /** @type {Resource[]} */ (candidates.filter(Boolean));
-		for (const { what, path } of resources)
-			if (!saved.has(path) && (await read(path))) throw new Error(`The ${what} already exists. Choose another name.`);
+		for (const resource of resources) if (!updaters.has(resource.path)) await requireUnused(resource);
 		for (; reverts.length; reverts.pop()) await reverts.at(-1)();
 		await runWithRollback(async (onFailure) => {
-			for (const { what, path, body } of resources) {
-				await write(path, body);
-				if (!saved.has(path)) onFailure(what, () => remove(path));
+			for (const resource of resources) {
+				const { what, path, body } = resource;
+				if (updaters.has(path)) {
+					await updaters.get(path)(body);
+				} else {
+					await write(path, body);
+					onFailure(what, () => remove(path).then(() => updaters.delete(path)));
+				}
+				updaters.set(path, await createUpdater(resource));
 			}
 			const applied = [];
 			await apply((what, revert) => {
@@ -83,8 +115,7 @@ export function createSaver() {
 			reverts = applied;
 		});
 		invalidateChoices();
-		const previous = saved;
-		saved = new Set(resources.map(({ path }) => path));
-		for (const path of [...previous].reverse()) if (!saved.has(path)) await remove(path);
+		for (const path of [...updaters.keys()].reverse())
+			if (!resources.some((resource) => resource.path === path)) await remove(path).then(() => updaters.delete(path));
 	};
 }

@@ -5,6 +5,8 @@ import { Button, Icon, Notice } from "../../components/basics.js";
 import { createForm } from "../../components/form.js";
 import { Page } from "../../components/page.js";
 import { announce } from "../../components/status.js";
+import { isEqual } from "../../diff.js";
+import { createRebase } from "../../merge.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { requireUnchanged } from "../../undo.js";
@@ -22,11 +24,14 @@ async function requireNew(listPath, name) {
 	});
 }
 
-/** Open a form for the record `name` in `listPath`, or for a new one. `values` are sent unless the user changes them. */
-function openForm(page, { header, listPath, name = "", fields, values, findNext, notice = null }) {
+/**
+ * Open a form for the record `name` in `listPath`, or for a new one. `values` are sent unless the user changes them, and
+ * `readValues` returns them as they are now.
+ */
+function openForm(page, { header, listPath, name = "", fields, values, readValues = null, findNext, notice = null }) {
 	const secrets = fields.filter((field) => field.isSecret).map((field) => field.name);
-	function buildRequest({ [NAME.name]: typed = name, ...changes }) {
-		const body = Object.fromEntries(Object.entries({ ...values, ...changes }).filter(([, value]) => value !== ""));
+	function buildRequest({ [NAME.name]: typed = name, ...changes }, current = values) {
+		const body = Object.fromEntries(Object.entries({ ...current, ...changes }).filter(([, value]) => value !== ""));
 		const path = `${listPath}/${typed.trim() || "NAME"}`;
 		return {
 			label: "Save",
@@ -37,8 +42,10 @@ function openForm(page, { header, listPath, name = "", fields, values, findNext,
 			secrets: secrets.filter((key) => key in body),
 		};
 	}
-	async function submit(changes) {
-		const request = buildRequest(changes);
+	const rebase = createRebase({ name, base: values, read: readValues, fields });
+	async function submit(edited) {
+		const { changes, current } = name ? await rebase(edited) : { changes: edited, current: values };
+		const request = buildRequest(changes, current);
 		if (request.name.includes("/")) throw Object.assign(new Error("A name cannot have a slash."), { field: NAME.name });
 		if (!name) await requireNew(listPath, request.name);
 		await send(request);
@@ -78,7 +85,17 @@ export async function openConfigForm(page, name = "") {
 			);
 	const { title, config } = PROVIDERS[stored.plugin];
 	// A write replaces all values, so an omitted credential would be deleted.
-	const storedSecrets = config.filter((field) => field.isSecret && field.name in stored).map((field) => field.name);
+	const listSecrets = (record) =>
+		config.filter((field) => field.isSecret && field.name in record).map((field) => field.name);
+	const storedSecrets = listSecrets(stored);
+	const omitSecrets = (record) =>
+		Object.fromEntries(Object.entries(record).filter(([key]) => !storedSecrets.includes(key)));
+	async function readValues() {
+		const current = await read(`${CONFIGS}/${name}`);
+		if (current && (current.plugin !== stored.plugin || !isEqual(listSecrets(current), storedSecrets)))
+			throw new Error(`${name} got other credentials in the meantime. Open this form again.`);
+		return current && omitSecrets(current);
+	}
 	return openForm(page, {
 		header: {
 			title: name ? `Edit ${name}` : `Connect ${title}`,
@@ -88,7 +105,8 @@ export async function openConfigForm(page, name = "") {
 		listPath: CONFIGS,
 		name,
 		fields: config.map((field) => (storedSecrets.includes(field.name) ? { ...field, required: true } : field)),
-		values: Object.fromEntries(Object.entries(stored).filter(([key]) => !storedSecrets.includes(key))),
+		values: omitSecrets(stored),
+		readValues,
 		findNext: (saved) => `${CONFIGS}/${saved}`,
 		notice: name && Notice("info", "The change applies at once to every mount that uses one of these keys."),
 	});

@@ -9,6 +9,7 @@ import { createShownOnce } from "../../components/shown_once.js";
 import { announce } from "../../components/status.js";
 import { isEqual } from "../../diff.js";
 import { formatLabel } from "../../format.js";
+import { createRebase } from "../../merge.js";
 import { fillTemplate, matchEndpoint } from "../../openapi.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
 import { buildCrumbs, holdSecrets, isAllowed } from "./common.js";
@@ -19,6 +20,7 @@ import { formatItemName, formatNoun, formatTitle } from "./titles.js";
 
 /** The name of the checkbox that accepts the loss of unreadable values. It is not sent. */
 const CONSENT = "accept-loss";
+const INVALID_NAME = "This name is not allowed here. Use letters and digits, and between them . - and _.";
 
 export async function openEditor(page) {
 	const { endpoint, endpoints, values, mount } = page;
@@ -30,13 +32,15 @@ export async function openEditor(page) {
 	const { target, unreadable } = edit;
 	const once = createShownOnce(page);
 	let result = null;
-	async function submit({ [CONSENT]: hasConsent, ...changes }) {
-		if (!hasConsent) requireReentered(edit, changes);
-		const request = buildRequest(edit, changes);
+	const rebase = createEditRebase(page, edit, path);
+	async function submit({ [CONSENT]: hasConsent, ...edited }) {
+		const { current, changes } = await rebase(edited);
+		requireReentered(current, changes, hasConsent ? unreadable : []);
+		const request = buildRequest(current, changes);
 		if (matchEndpoint(endpoints, request.recordPath)?.endpoint !== endpoint) {
 			throw Object.assign(new Error("This name would address another path."), { field: open.at(-1)?.name });
 		}
-		const response = await save(edit, request);
+		const response = await save(current, request);
 		// Some secrets are returned only once, such as the seed of a TOTP key.
 		const hasNews = Object.keys(response.data ?? {}).some((key) => !(key in (response.stored ?? {})));
 		if (hasNews) holdSecrets(once, target, response);
@@ -71,6 +75,18 @@ export async function openEditor(page) {
 		);
 }
 
+/** Return a function that describes the edit of the record as it is now, with the changes to write onto it. */
+function createEditRebase(page, edit, path) {
+	let current = edit;
+	if (!edit.before) return async (changes) => ({ current, changes });
+	async function read() {
+		current = describeEdit(page, await readRecord(edit.endpoint, path), false);
+		return current.before;
+	}
+	const rebase = createRebase({ name: path.split("/").at(-1), base: edit.before, read, fields: edit.fields });
+	return (edited) => rebase(edited).then(({ changes }) => ({ current, changes }));
+}
+
 const formatLabels = (fields) =>
 	new Intl.ListFormat("en").format(fields.map(({ label, name }) => `“${label ?? formatLabel(name)}”`));
 
@@ -94,9 +110,9 @@ function listFormFields({ fields, before, unreadable }) {
 	];
 }
 
-/** Throw if a save would lose a stored value that the user has not entered again. */
-function requireReentered({ before, unreadable }, changes) {
-	const missing = unreadable.filter(({ name }) => !isReentered(name, changes));
+/** Throw if a save would lose a stored value that the user has neither entered again nor `abandoned`. */
+function requireReentered({ before, unreadable }, changes, abandoned) {
+	const missing = unreadable.filter((field) => !abandoned.includes(field) && !isReentered(field.name, changes));
 	if (!missing.length) return;
 	const message = before
 		? `Enter ${formatLabels(missing)} again, or confirm below that you save without ${missing.length > 1 ? "them" : "it"}.`
@@ -111,11 +127,15 @@ async function save(edit, request) {
 	const can = await loadCapabilities([path]);
 	const isReadable = isAllowed(can, endpoint, path, "read");
 	const read = async () => pickWritable(await readRecord(endpoint, path), edit.writable);
-	if (isReadable && (before || isNew))
-		await requireUnchanged(read, before, name).catch((error) => {
-			throw Object.assign(error, { field: isNew && endpoint.parameters.at(-1)?.name });
+	const nameField = isNew && endpoint.parameters.at(-1)?.name;
+	if (isReadable && isNew)
+		await requireUnchanged(read, null, name).catch((error) => {
+			throw Object.assign(error, { field: nameField });
 		});
-	const response = await send(request);
+	const response = await send(request).catch((error) => {
+		if (!nameField || error.message !== "unsupported path") throw error;
+		throw Object.assign(new Error(INVALID_NAME), { field: nameField });
+	});
 	const text =
 		endpoint.type === "settings" ? `Saved the settings at ${path}.` : `${isNew ? "Created" : "Saved"} ${name}.`;
 	const expected = before ? await read().catch(() => null) : null; // the change itself has succeeded

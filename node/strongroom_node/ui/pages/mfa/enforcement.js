@@ -8,6 +8,7 @@ import { JobForm, TextField } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
+import { createRebase, selectChanges } from "../../merge.js";
 import { GROUPS, mountSource } from "../../references.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
@@ -56,6 +57,7 @@ export async function openEnforcement(page) {
 	const defaults = methods.length === 1 ? [methods[0].id] : !methods.length && canCreate ? [NEW_METHOD] : [];
 	const flow = {
 		stored,
+		rebase: stored && createRebase({ name: stored.name, base: stored, read: () => read(path) }),
 		methods,
 		canCreate,
 		signal,
@@ -149,17 +151,20 @@ async function createMethod({ issuer, canSelfEnroll }) {
 	return { ...settings, id: data.method_id, name, type: "totp" };
 }
 
-async function requireCurrent(state, { stored }) {
+/** Return the `changes` to write, and the `merged` enforcement that results from them. */
+async function planWrite(state, { stored, rebase }, body) {
 	const name = state.name.trim();
 	if (!name || name.includes("/")) throw new Error("The name cannot be blank or contain a slash.");
-	await requireUnchanged(() => read(ENFORCEMENTS + name), stored, name);
+	if (!stored) await requireUnchanged(() => read(ENFORCEMENTS + name), null, name);
+	const { changes, current } = stored ? await rebase(selectChanges(stored, body)) : { changes: body, current: {} };
+	return { changes, merged: Object.fromEntries(Object.keys(body).map((key) => [key, changes[key] ?? current[key]])) };
 }
 
 async function check(state, flow, buildBody) {
 	const { mfa_method_ids: methodIDs, ...targets } = buildBody();
 	if (!methodIDs.length) throw new Error("Choose a method.");
 	if (!Object.values(targets).flat().length) throw new Error("Choose who needs MFA.");
-	await requireCurrent(state, flow);
+	await planWrite(state, flow, buildBody());
 	if (methodIDs.includes(NEW_METHOD)) {
 		const method = await createMethod(state);
 		flow.methods.push(method);
@@ -172,11 +177,12 @@ async function check(state, flow, buildBody) {
 
 async function save(state, flow, body) {
 	const name = state.name.trim();
-	const { lockedOut, canSelfEnroll } = state.review;
-	async function run() {
-		await requireCurrent(state, flow);
-		await write(ENFORCEMENTS + name, body);
-	}
+	const { merged } = await planWrite(state, flow, body);
+	// A colleague may have added people or removed a method since the review.
+	const isReviewed = !Object.keys(selectChanges(body, merged)).length;
+	const review = isReviewed ? state.review : await openReview(merged, { ...flow, methods: await listAll(METHODS) });
+	const { lockedOut, canSelfEnroll } = review;
+	const run = async () => write(ENFORCEMENTS + name, (await planWrite(state, flow, body)).changes);
 	if (lockedOut?.length && !canSelfEnroll) {
 		const text = "Their logins fail until they are enrolled. Their existing tokens stay valid.";
 		if (!(await confirmAction({ title: `Lock out ${countPeople(lockedOut)}?`, text, action: "Require anyway", run })))

@@ -5,8 +5,9 @@ import { Button, Notice } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { JobForm, TextField } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
+import { createRebase, selectChanges } from "../../merge.js";
 import { reload } from "../../router.js";
-import { RESOURCES } from "./usage.js";
+import { loadUsage, RESOURCES } from "./usage.js";
 
 export const LIMITS = "sys/quotas/namespace/";
 /** @type {[field: string, label: string, unit: number][]} */
@@ -18,17 +19,26 @@ const FIELDS = [
 	["rate", "Requests per second on each node", 1],
 ];
 
-/** @type {(name: string, usage: Record<string, number>) => Promise<unknown>} */
-export function editLimits(name, usage) {
-	const initial = Object.fromEntries(
+const formatLimits = (usage) =>
+	Object.fromEntries(
 		FIELDS.map(([field, , unit]) => [field, usage[field] ? String(Number((usage[field] / unit).toPrecision(12))) : ""]),
 	);
-	const state = { ...initial };
+
+/** @type {(name: string, usage: Record<string, number>) => Promise<unknown>} */
+export function editLimits(name, usage) {
+	const initial = formatLimits(usage);
+	const rebase = createRebase({
+		name,
+		base: initial,
+		read: () => loadUsage(name).then((current) => current && formatLimits(current)),
+		fields: FIELDS.map(([field, label]) => ({ name: field, label })),
+	});
+	const state = { limits: { ...initial } };
 	const readChanges = () =>
 		Object.fromEntries(
-			FIELDS.filter(([field]) => state[field] !== initial[field]).map(([field, , unit]) => [
+			FIELDS.filter(([field]) => state.limits[field] !== initial[field]).map(([field, , unit]) => [
 				field,
-				Math.ceil(Number(state[field]) * unit),
+				Math.ceil(Number(state.limits[field]) * unit),
 			]),
 		);
 	function Effect() {
@@ -41,6 +51,7 @@ export function editLimits(name, usage) {
 		);
 	}
 	async function submit() {
+		await rebase(selectChanges(initial, state.limits));
 		await write(LIMITS + name, readChanges());
 		announce(`Saved the limits of ${name}.`);
 		reload();
@@ -49,7 +60,12 @@ export function editLimits(name, usage) {
 		JobForm(
 			{ state, action: "Save", submit, others: Button({ onclick: () => close() }, "Cancel") },
 			FIELDS.map(([field, label, unit]) =>
-				TextField(state, field, label, { type: "number", min: 0, step: unit > 1 ? "any" : 1, placeholder: "No limit" }),
+				TextField(state.limits, field, label, {
+					type: "number",
+					min: 0,
+					step: unit > 1 ? "any" : 1,
+					placeholder: "No limit",
+				}),
 			),
 			Effect(),
 		),

@@ -15,7 +15,7 @@ import { formatBytes, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link, navigate, reload } from "../../router.js";
 import { editLimits, LIMITS } from "./limits.js";
-import { NAMESPACES, RESOURCES, resolveNamespace, State, USAGE, Usage } from "./usage.js";
+import { loadUsage, NAMESPACES, RESOURCES, resolveNamespace, State, USAGE, Usage } from "./usage.js";
 
 const LOCK = `${NAMESPACES}api-lock/lock/`;
 const UNLOCK = `${NAMESPACES}api-lock/unlock/`;
@@ -117,12 +117,8 @@ export async function openNamespace(page, name) {
 		can(path, "read")
 			? read(path, {}, page.signal, options)
 			: (await list(NAMESPACES, {}, page.signal, options)).key_info[`${name}/`];
-	// Only the parent's listing has the usage of a locked namespace.
-	const [record, usages] = await Promise.all([
-		load(),
-		can(USAGE, "list") ? list(USAGE, { after: name.slice(0, -1) }, page.signal) : null,
-	]);
-	const state = { name, can, record, usage: usages?.key_info[`${name}/`], unlockKey: "", once: createShownOnce(page) };
+	const [record, usage] = await Promise.all([load(), can(USAGE, "list") ? loadUsage(name, page.signal) : null]);
+	const state = { name, can, record, usage, unlockKey: "", once: createShownOnce(page) };
 	const refresh = async () => (state.record = await load(PREVIEW).catch(() => state.record));
 	page.every(POLL_INTERVAL_MS, () => state.record?.tainted && refresh());
 	const requests = () => [

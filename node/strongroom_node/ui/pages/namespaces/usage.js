@@ -1,5 +1,6 @@
 // A namespace's state, and its usage against its limits.
 
+import { list } from "../../api.js";
 import { Badge, Muted } from "../../components/basics.js";
 import { Bar } from "../../components/chart.js";
 import { formatBytes } from "../../format.js";
@@ -32,3 +33,10 @@ export function Usage(usage, resource) {
 /** @param {{tainted?: boolean, locked?: boolean}} namespace */
 export const State = ({ tainted, locked }) =>
 	tainted ? Badge("danger", "Being deleted") : locked && Badge("warning", "Locked");
+
+/**
+ * Return the usage and limits of a child namespace. Only the parent's listing has those of a locked one.
+ * @type {(name: string, signal?: AbortSignal) => Promise<any>}
+ */
+export const loadUsage = async (name, signal) =>
+	(await list(USAGE, { after: name.slice(0, -1) }, signal)).key_info[`${name}/`];

@@ -8,6 +8,7 @@ import { Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
 import { pluralize } from "../../format.js";
+import { createRebase, selectChanges } from "../../merge.js";
 import { GROUPS, POLICIES } from "../../references.js";
 import { link, navigate } from "../../router.js";
 import { requireUnchanged } from "../../undo.js";
@@ -38,6 +39,7 @@ export async function openGroupEditor(page) {
 		exclude: (id) => id === group.id,
 	});
 	const isExternal = () => Boolean(state.accessor) || group.type === "external";
+	const rebase = createRebase({ name: group.name, base: group, read: () => read(path) });
 	const buildBody = () => ({
 		name: state.name.trim(),
 		policies: policies.values,
@@ -45,7 +47,8 @@ export async function openGroupEditor(page) {
 		...(isNew && !isExternal() && { member_entity_ids: members.values }),
 	});
 	async function submit() {
-		const id = isNew ? await createGroup(buildBody(), state) : await updateGroup(group, buildBody());
+		const id = isNew ? await createGroup(buildBody(), state) : group.id;
+		if (!isNew) await write(path, (await rebase(selectChanges(group, buildBody()))).changes);
 		state.isSaved = true;
 		navigate(GROUP + id);
 		announce(`${isNew ? "Created" : "Saved"} ${state.name.trim()}.`);
@@ -62,7 +65,7 @@ export async function openGroupEditor(page) {
 							["identity/group/", GROUP],
 							[`name/${group.name}`, path],
 						],
-				requests: () => [{ method: "POST", path, body: buildBody() }],
+				requests: () => [{ method: "POST", path, body: selectChanges(group, buildBody()) }],
 			},
 			GroupWarning(group),
 			JobForm(
@@ -107,11 +110,4 @@ async function createGroup(body, { accessor, externalName }) {
 		if (accessor) await write(ALIAS, { name, mount_accessor: accessor, canonical_id: id });
 		return id;
 	});
-}
-
-async function updateGroup(group, body) {
-	const selectFields = (data) => data && [data.name, data.policies, data.member_group_ids];
-	await requireUnchanged(() => read(GROUP + group.id).then(selectFields), selectFields(group), group.name);
-	await write(GROUP + group.id, body);
-	return group.id;
 }

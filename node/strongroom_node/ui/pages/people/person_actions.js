@@ -6,11 +6,11 @@ import { confirmAction, openDialog } from "../../components/dialog.js";
 import { JobForm, TextField } from "../../components/job_form.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
+import { createRebase, selectChanges } from "../../merge.js";
 import { POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { navigate, reload } from "../../router.js";
 import { session } from "../../session.js";
-import { requireUnchanged } from "../../undo.js";
 import { revokeOwners } from "../leases.js";
 import { PolicyEffect, UnreadableGroups } from "./common.js";
 import {
@@ -53,12 +53,10 @@ export function editPerson(entity, membership) {
 			if (ids === groups.values) state.membership = loaded;
 		},
 	});
-	let saved = [entity.name, entity.policies];
-	const readFields = () => read(path).then((current) => current && [current.name, current.policies]);
+	const rebase = createRebase({ name: entity.name, base: entity, read: () => read(path) });
 	async function submit() {
-		await requireUnchanged(readFields, saved, entity.name);
-		await write(path, { name: state.name.trim(), policies: policies.values });
-		saved = await readFields(); // a change of a group can still fail, and be retried
+		const { changes } = await rebase(selectChanges(entity, { name: state.name.trim(), policies: policies.values }));
+		if (Object.keys(changes).length) await write(path, changes);
 		for (const id of subtract(groups.values, entity.direct_group_ids)) await changeMembers(id, { added: [entity.id] });
 		for (const id of subtract(entity.direct_group_ids, groups.values))
 			await changeMembers(id, { removed: [entity.id] });

@@ -1,10 +1,12 @@
 // The forms of a webhook. Each resolves to `{name, secret}` after a change; only a new secret is ever returned.
 
-import { write } from "../../api.js";
+import { list, read, write } from "../../api.js";
 import { openDialog } from "../../components/dialog.js";
 import { createDuration } from "../../components/duration.js";
 import { JobForm, PATH_SEGMENT, SelectField, TextField } from "../../components/job_form.js";
+import { createRebase, selectChanges } from "../../merge.js";
 import { h } from "../../render.js";
+import { requireUnchanged } from "../../undo.js";
 
 export const WEBHOOKS = "sys/events/webhooks/";
 const DEFAULTS = { event_types: [], namespaces: [], filter: "", format: "standard", ca_cert: "" };
@@ -12,8 +14,8 @@ const FORMATS = { standard: "Standard Webhooks, signed JSON", text: "Text, for S
 
 const splitList = (text) => text.split(/[\s,]+/).filter(Boolean);
 
-/** Edit `webhook`, or add one beside the `others`. */
-export function editWebhook(webhook, others = []) {
+/** Edit `webhook`, or add one if that is null. */
+export function editWebhook(webhook) {
 	const config = webhook?.config ?? DEFAULTS;
 	const form = {
 		...config,
@@ -22,17 +24,20 @@ export function editWebhook(webhook, others = []) {
 		event_types: config.event_types.join(", "),
 		namespaces: config.namespaces.join(", "),
 	};
+	const rebase = createRebase({ name: form.name, base: config, read: () => read(WEBHOOKS + webhook.name) });
 	async function submit(close) {
 		const name = form.name.trim();
-		if (others.some((other) => other.name === name)) throw new Error(`A webhook named ${name} already exists.`);
-		const { data } = await write(WEBHOOKS + name, {
+		const body = {
 			...(form.url.trim() && { url: form.url.trim() }),
 			event_types: splitList(form.event_types),
 			namespaces: splitList(form.namespaces),
 			filter: form.filter.trim(),
 			format: form.format,
 			ca_cert: form.ca_cert.trim(),
-		});
+		};
+		const isListed = async () => (await list(WEBHOOKS)).keys.includes(name) || null;
+		if (!webhook) await requireUnchanged(isListed, null, `A webhook named ${name}`);
+		const { data } = await write(WEBHOOKS + name, webhook ? (await rebase(selectChanges(config, body))).changes : body);
 		// A chat system does not verify signatures, so its user need not save the secret.
 		close({ name, secret: form.format === "standard" ? data?.secret : null });
 	}

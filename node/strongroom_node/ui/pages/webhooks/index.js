@@ -123,7 +123,7 @@ export default async function openWebhooks(page) {
 		refresh: async () => Object.assign(state, await load(page.signal, PREVIEW).catch((error) => ({ error }))),
 	};
 	page.every(POLL_INTERVAL_MS, state.refresh);
-	const onclick = () => showSecretOf(state, () => editWebhook(null, state.webhooks));
+	const onclick = () => showSecretOf(state, () => editWebhook(null));
 	const requests = () => [
 		...state.webhooks.map(({ name }) => ({
 			label: `Status of ${name}`,
