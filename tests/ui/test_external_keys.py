@@ -36,6 +36,8 @@ def test_external_key_is_registered_granted_and_its_grant_removed_in_a_namespace
         tab.fill(label, text)
     tab.click("Test and save")
     tab.click("Grant root")
+    expect(tab.page.get_by_role("dialog").get_by_label("Mount")).to_have_value("")
+    tab.page.get_by_role("dialog").get_by_label("Mount").select_option("pki/")
     tab.click("Grant")
     tab.expect_status("Granted hsm:root to pki/")
     assert token not in tab.page.content()

@@ -108,6 +108,9 @@ def test_roles_for_single_teams_keep_working_and_no_other_team_gains_their_polic
     guide.open("oidc")
     guide.advance("Continue", "Access")
     guide.tab.expect_text("Saving moves its policies (oidc-dev)")
+    merge = guide.tab.page.get_by_label("Also create groups with the policies of ops")
+    expect(merge).not_to_be_checked()
+    merge.check()
     if group:
         guide.check_page("conversion")
     save_team(guide, "data", group)

@@ -33,9 +33,10 @@ function parseServer(state) {
 
 /**
  * Create the delivery. `Settings` draws what the files depend on. `view` is empty until `generate` has created a
- * secret ID, which `credentials` then describes.
+ * secret ID, which `credentials` then describes. With `isReplacement`, the host may have a configuration already,
+ * whose templates this page does not know.
  */
-export function createDelivery(page) {
+export function createDelivery(page, { isReplacement = false } = {}) {
 	const once = createShownOnce(page);
 	const state = { address: location.origin, ca: "", storage: "file" };
 	async function generate(mountPath, role, secret) {
@@ -58,7 +59,7 @@ export function createDelivery(page) {
 	function view() {
 		if (!delivery.credentials) return null;
 		try {
-			return [once.view(), Files(delivery.credentials, parseServer(state), state.storage === "file")];
+			return [once.view(), Files(delivery.credentials, parseServer(state), state.storage === "file", isReplacement)];
 		} catch (error) {
 			return Notice("warning", error.message);
 		}
@@ -84,9 +85,12 @@ const File = (name, text, content) => [
 	),
 ];
 
-function Files({ mountPath, role, secret, roleID, token, expiresAt }, server, isKept) {
+function Files({ mountPath, role, secret, roleID, token, expiresAt }, server, isKept, isReplacement) {
 	const config = formatAgentConfig({ server, mountPath, role, isKept, secret });
-	const help = `The agent writes its token${secret ? " and secrets.json" : ""} there, and keeps ${secret ? "them" : "it"} current.`;
+	const help = isReplacement
+		? "Keep the host's agent.hcl as it is."
+		: `The agent writes its token${secret ? " and secrets.json" : ""} there, and keeps ${secret ? "them" : "it"} current.`;
+	const Config = () => CodeBlock(config.trimEnd(), "the configuration");
 	return [
 		Section(
 			{ title: "1. Put these files in one directory on the application's host" },
@@ -94,7 +98,7 @@ function Files({ mountPath, role, secret, roleID, token, expiresAt }, server, is
 				File("role-id", roleID, SecretValue("role ID", roleID)),
 				File("secret-id", token, SecretValue("wrapped secret ID", token)),
 				server.hasCA && File("ca.pem", server.ca, h("span", { class: "muted" }, "The CA certificate")),
-				File("agent.hcl", config, h("span", { class: "muted" }, "The agent's configuration")),
+				!isReplacement && File("agent.hcl", config, h("span", { class: "muted" }, "The agent's configuration")),
 			]),
 			h(
 				"p",
@@ -103,12 +107,28 @@ function Files({ mountPath, role, secret, roleID, token, expiresAt }, server, is
 				Time(expiresAt),
 				".",
 			),
-			h("details", null, h("summary", null, "Show agent.hcl"), CodeBlock(config.trimEnd(), "the configuration")),
+			isReplacement
+				? h(
+						"details",
+						null,
+						h("summary", null, "If the host has no agent.hcl yet"),
+						h(
+							"p",
+							{ class: "help" },
+							"This configuration writes only the token. Add a template for each file of secrets.",
+						),
+						Config(),
+					)
+				: h("details", null, h("summary", null, "Show agent.hcl"), Config()),
 		),
 		Section(
 			{ title: "2. Run in that directory, as the application's user" },
 			isKept && Snippet({ title: "Unwrap the secret ID, once", text: formatUnwrap(server) }),
-			Snippet({ title: "Start the agent", text: "strongroom agent -config=agent.hcl", help }),
+			Snippet({
+				title: `${isReplacement ? "Restart" : "Start"} the agent`,
+				text: "strongroom agent -config=agent.hcl",
+				help,
+			}),
 			isKept &&
 				h(
 					"details",

@@ -70,7 +70,7 @@ async function openRole(page) {
 	const can = await loadCapabilities([...listRolePaths(path), `${path}/secret-id/`]);
 	const role = can(path, "read") && (await read(path));
 	if (!role) return openGenerated(page);
-	const delivery = createDelivery(page);
+	const delivery = createDelivery(page, { isReplacement: true });
 	const deliver = reportErrors(async () => (await delivery.confirmDiscard()) && delivery.generate(mount.path, name));
 	const formatTTL = (seconds, fallback) => (seconds ? formatSpan(seconds) : fallback);
 	const networks = [...(role.secret_id_bound_cidrs ?? []), ...(role.token_bound_cidrs ?? [])];

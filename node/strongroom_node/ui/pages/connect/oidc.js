@@ -237,7 +237,7 @@ function GroupChoices(state, saveTeam) {
 export default async function open(page, connection) {
 	const help = "People choose this name on the login page.";
 	const mount = await loadAuthMount(page, connection, { name: "oidc", help, isListed: true });
-	const state = { membership: "group", groupsClaim: "groups", mergesRoles: true };
+	const state = { membership: "group", groupsClaim: "groups", mergesRoles: false };
 	const access = createAccess({ levels: ["Read", "Read and write"], placeholder: "team/" });
 	const save = createSaver();
 	async function saveTeam() {

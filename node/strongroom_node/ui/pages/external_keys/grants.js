@@ -40,21 +40,22 @@ export async function loadGrants(key, signal) {
 
 /** Ask for a mount, and grant the key to it. */
 async function confirmGrant(key) {
-	const state = { path: key.candidates[0].path };
+	const state = { path: key.candidates.length === 1 ? key.candidates[0].path : "" };
 	const typeOf = (path) => catalog.mounts.find((mount) => mount.path === path)?.type;
 	function text() {
 		const types = [state.path, ...key.grants.filter(({ isStale }) => !isStale).map(({ path }) => path)].map(typeOf);
 		const isRisky = types.includes("transit") && types.some((type) => type === "pki" || type === "ssh");
 		const choices = key.candidates.map(({ path, type }) => [path, `${path} (${type})`]);
 		return [
-			SelectField(state, "path", "Mount", choices),
-			h(
-				"p",
-				null,
-				`To use the key there, ${USES[typeOf(state.path)]} the reference `,
-				h("code", null, key.reference),
-				".",
-			),
+			SelectField(state, "path", "Mount", [["", "Choose a mount"], ...choices], { required: true }),
+			state.path &&
+				h(
+					"p",
+					null,
+					`To use the key there, ${USES[typeOf(state.path)]} the reference `,
+					h("code", null, key.reference),
+					".",
+				),
 			isRisky &&
 				Notice(
 					"danger",
