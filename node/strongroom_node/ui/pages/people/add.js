@@ -3,7 +3,7 @@
 import { loadCapabilities, read, remove, send, write } from "../../api.js";
 import { catalog } from "../../catalog.js";
 import { Button, Field, Notice } from "../../components/basics.js";
-import { JobForm, runWithRollback, SelectField, TextField } from "../../components/job_form.js";
+import { JobForm, SelectField, TextField } from "../../components/job_form.js";
 import { CodeBlock, Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
@@ -25,6 +25,7 @@ import { MembershipWarning } from "./team_names.js";
 
 const LOOKUP = "identity/lookup/entity";
 export const ADD_PATHS = ["identity/entity", "identity/entity-alias", LOOKUP];
+const USERNAME = /^\w([\w.@-]*\w)?$/; // as `validate_username` on the server, which says only "unsupported path"
 const PERSONAL_TYPES = ["userpass", "oidc", "ldap", "okta", "radius", "github", "jwt"];
 
 /** Return the auth mounts at which the caller can add a login. A userpass mount has its `passwordPolicy`. */
@@ -53,6 +54,7 @@ export async function openAddPerson(page) {
 		password: "",
 		mayChangePassword: true,
 		isSaved: false,
+		unfinished: null,
 		inherited: { groups: [], isComplete: true },
 	};
 	state.mount = (mounts.find(({ path }) => path === mount) ?? mounts[0])?.path ?? "";
@@ -71,24 +73,29 @@ export async function openAddPerson(page) {
 	const describe = () => describePerson(state, mounts, { policies, groups, isExisting: isExisting() });
 	const isExisting = () => Boolean(user) && state.username === user && state.mount === mount;
 	async function submit() {
-		const id = await createPerson(describe(), isExisting());
+		const id = await addPerson(state, describe(), isExisting());
 		state.isSaved = true;
 		navigate(ENTITY + id);
 		announce(`Added ${state.name.trim()}.`);
 	}
+	const Fields = () => [
+		TextField(state, "name", "Name", { required: true, placeholder: "Ann Lee" }),
+		LoginFields(state, mounts, isExisting()),
+		groups.view(),
+		MembershipWarning(groups.values),
+		policies.view(),
+		PolicyEffect("This person will have these policies:", listPolicies(describe(), state.inherited.groups)),
+		!state.inherited.isComplete && UnreadableGroups(),
+	];
 	page.guard(() => !state.isSaved && page.hasInput);
 	return () =>
 		Page(
 			{ title: "Add a person", crumbs: [["identity/entity", ENTITY]], requests: () => listRequests(describe()) },
 			JobForm(
 				{ state, action: "Add person", submit, others: Button({ href: link(ENTITY) }, "Cancel") },
-				TextField(state, "name", "Name", { required: true, placeholder: "Ann Lee" }),
-				LoginFields(state, mounts, isExisting()),
-				groups.view(),
-				MembershipWarning(groups.values),
-				policies.view(),
-				PolicyEffect("This person will have these policies:", listPolicies(describe(), state.inherited.groups)),
-				!state.inherited.isComplete && UnreadableGroups(),
+				state.unfinished
+					? Notice("warning", `${state.unfinished.name} may have been added only in part. Add person completes it.`)
+					: Fields(),
 			),
 		);
 }
@@ -186,7 +193,8 @@ async function requireUnused({ name, mount, username }, newUserPath) {
 	const { data: owner } = await write(LOOKUP, { alias_name: username, alias_mount_accessor: mount.accessor });
 	if (owner) throw new Error(`The login ${username} already belongs to ${formatName(owner)}.`);
 	if (!newUserPath) return;
-	if (username.includes("/")) throw new Error("A username cannot contain a slash.");
+	if (!USERNAME.test(username))
+		throw new Error("A username may have only letters, digits and _, and between them . - and @. It has no spaces.");
 	if (await read(newUserPath)) throw new Error(`The user ${username} already exists. Choose it in the list of people.`);
 }
 
@@ -198,19 +206,46 @@ async function ensurePasswordPolicy({ mount, passwordPolicy }) {
 	if (current.request) await send(current.request);
 }
 
-async function createPerson(person, isExisting) {
-	const { name, mount, username, password, policies, groupIDs } = person;
+/** Write what is still missing of a person, and record the `id` in it. With `isRetry`, an earlier write may have succeeded. */
+async function completePerson(person, isRetry) {
+	const { name, mount, username, password, policies, groupIDs, newUserPath } = person;
+	const entity = isRetry ? (await write(LOOKUP, person.id ? { id: person.id } : { name })).data : null;
+	// The alias is written only once the ID is known, so such an entity is a colleague's.
+	if (entity?.aliases.length && !person.id) throw new Error(`A person named ${name} already exists.`);
+	person.id = entity?.id ?? (await write("identity/entity", { name, policies })).data.id;
+	if (mount && !entity?.aliases.length)
+		await write("identity/entity-alias", { name: username, mount_accessor: mount.accessor, canonical_id: person.id });
+	for (const groupID of groupIDs) await changeMembers(groupID, { added: [person.id] });
+	// Last, so that the user cannot log in before the MFA enforcements of the groups apply.
+	if (newUserPath && !(isRetry && (await read(newUserPath)))) await write(newUserPath, { password });
+}
+
+// A user without its entity could log in without the MFA enforcements of the groups.
+async function rollBack({ id, newUserPath }) {
+	if (newUserPath && (await read(newUserPath))) throw new Error("The user exists.");
+	if (id) await remove(ENTITY + id); // with its alias and memberships
+}
+
+/** Add a person, and return their ID. If a write's outcome is unknown, the next call completes `state.unfinished`. */
+async function addPerson(state, described, isExisting) {
+	const { mount, username } = described;
 	const newUserPath = mount?.type === "userpass" && !isExisting && `${mount.path}users/${username}`;
-	await requireUnused(person, newUserPath);
-	if (person.passwordPolicy) await ensurePasswordPolicy(person);
-	return runWithRollback(async (onFailure) => {
-		const { id } = (await write("identity/entity", { name, policies })).data;
-		onFailure("entity", () => remove(ENTITY + id)); // with its alias and memberships
-		if (mount)
-			await write("identity/entity-alias", { name: username, mount_accessor: mount.accessor, canonical_id: id });
-		for (const groupID of groupIDs) await changeMembers(groupID, { added: [id] });
-		// Last, so that the user cannot log in before the MFA enforcements of the groups apply.
-		if (newUserPath) await write(newUserPath, { password });
-		return id;
-	});
+	const person = state.unfinished ?? { ...described, newUserPath };
+	if (!state.unfinished) {
+		await requireUnused(person, newUserPath);
+		if (person.passwordPolicy) await ensurePasswordPolicy(person);
+	}
+	try {
+		await completePerson(person, Boolean(state.unfinished));
+		return person.id;
+	} catch (error) {
+		const isUnknown = error.status === 0 || error.status >= 500;
+		state.unfinished = isUnknown
+			? person
+			: await rollBack(person).then(
+					() => null,
+					() => person,
+				);
+		throw error;
+	}
 }

@@ -1,12 +1,12 @@
 // What the pages of people, groups and MFA draw alike.
 
-import { Button, Muted } from "../../components/basics.js";
+import { Badge, Button, Muted } from "../../components/basics.js";
 import { References } from "../../components/picker.js";
 import { Table } from "../../components/table.js";
-import { POLICIES } from "../../references.js";
+import { getChoices, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
-import { ENTITY, formatLogin } from "./directory.js";
+import { ENTITY, formatLogin, PEOPLE } from "./directory.js";
 
 const PAGE_ROWS = 50;
 
@@ -17,6 +17,15 @@ export function PersonLink({ id, title, aliases }) {
 	const href = id ? link(ENTITY + id) : link("identity/entity", { mount: aliases[0].mount_path, user: title });
 	return h("a", { href }, title);
 }
+
+/** Return the row of a group's member, once the choices of PEOPLE have loaded. */
+export function describeMember(/** @type {string} */ id) {
+	const person = getChoices(PEOPLE).find(id);
+	return { id, title: person?.name ?? `Entity ${id.slice(0, 8)}`, isDisabled: person?.isDisabled };
+}
+
+export const Member = (member) =>
+	h("div", { class: "row" }, PersonLink(member), member.isDisabled && Badge("danger", "Disabled"));
 
 export const Logins = ({ aliases }) =>
 	aliases.length

@@ -11,7 +11,14 @@ import { pluralize } from "../../format.js";
 import { GROUPS, getChoices, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { link, navigate, reload } from "../../router.js";
-import { AllOperations, createFilteredTable, PersonLink, PolicyEffect, UnreadableGroups } from "./common.js";
+import {
+	AllOperations,
+	createFilteredTable,
+	describeMember,
+	Member,
+	PolicyEffect,
+	UnreadableGroups,
+} from "./common.js";
 import { changeMembers, collectPolicies, compare, GROUP, PEOPLE, readGroups, subtract } from "./directory.js";
 import { GroupWarning, isManagedGroup } from "./team_names.js";
 
@@ -24,15 +31,13 @@ export async function openGroup({ path, signal }) {
 	const inherited = subtract(policies, group.policies);
 	const Effect = (text) => [PolicyEffect(text, policies), !ancestors.isComplete && UnreadableGroups()];
 	const canChange = can(path, "update");
-	const members = (group.member_entity_ids ?? [])
-		.map((id) => ({ id, title: getChoices(PEOPLE).find(id)?.name ?? `Entity ${id.slice(0, 8)}` }))
-		.sort((a, b) => compare(a.title, b.title));
+	const members = (group.member_entity_ids ?? []).map(describeMember).sort((a, b) => compare(a.title, b.title));
 	const Remove = (member) =>
 		Button({ "aria-label": `Remove ${member.title}`, onclick: () => removeMember(group, member, Effect) }, "Remove");
 	const table = createFilteredTable({
 		label: "Members",
 		searchText: ({ title }) => title,
-		columns: [{ title: "Name", cell: PersonLink }, canChange && { title: "Actions", class: "end", cell: Remove }],
+		columns: [{ title: "Name", cell: Member }, canChange && { title: "Actions", class: "end", cell: Remove }],
 	});
 	return () =>
 		Page(

@@ -9,7 +9,7 @@ import { createFilteredTable } from "./common.js";
 import { compare, GROUP, listAll } from "./directory.js";
 import { openGroup } from "./group.js";
 import { openGroupEditor } from "./group_editor.js";
-import { collectTeams, openTeam } from "./team.js";
+import { loadTeams, openTeam } from "./team.js";
 import { parseTeamGroup, TeamLink } from "./team_names.js";
 
 export default function openGroups(page) {
@@ -20,7 +20,7 @@ export default function openGroups(page) {
 const createTeamTable = () =>
 	createFilteredTable({
 		label: "Teams",
-		searchText: ({ grants }) => grants.map(({ name }) => name).join(" "),
+		searchText: (team) => [team, ...team.grants].map(({ name }) => name).join(" "),
 		columns: [
 			{ title: "Name", cell: ({ name }) => TeamLink(name), sortBy: ({ name }) => name },
 			{ title: "Environments", cell: ({ environments }) => environments.join(", ") },
@@ -30,7 +30,7 @@ const createTeamTable = () =>
 
 async function openList({ signal }) {
 	const [groups, can] = await Promise.all([listAll(GROUP, signal), loadCapabilities(["identity/group", `${GROUP}id`])]);
-	const teams = collectTeams(groups);
+	const teams = await loadTeams(groups);
 	const teamTable = createTeamTable();
 	const rows = groups.filter((group) => group.name && !parseTeamGroup(group)).sort((a, b) => compare(a.name, b.name));
 	const countMembers = (group) => group.num_member_entities;

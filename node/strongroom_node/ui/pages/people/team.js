@@ -7,15 +7,16 @@ import { Table } from "../../components/table.js";
 import { GROUPS, getChoices, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { findStage } from "../kv/comparison.js";
-import { PersonLink } from "./common.js";
+import { readText } from "../policies/store.js";
+import { describeMember, Member } from "./common.js";
 import { compare, GROUP, listAll, PEOPLE, readGroups } from "./directory.js";
-import { LEVELS, parseApplicationPolicy, parseTeamGroup, TeamWarning } from "./team_names.js";
+import { isApplicationPolicy, LEVELS, parseApplicationPolicy, parseTeamGroup, TeamWarning } from "./team_names.js";
 
 const rankLevel = ({ level }) => Object.keys(LEVELS).indexOf(level);
 const compareEnvironments = (a, b) => findStage(a) - findStage(b) || compare(a, b);
 
 /** Return `{name, grants, environments}` for each team among `groups`. A grant is a group with its environment and level. */
-export function collectTeams(/** @type {any[]} */ groups) {
+function collectTeams(/** @type {any[]} */ groups) {
 	const grants = groups
 		.map((group) => ({ ...group, ...parseTeamGroup(group) }))
 		.filter(({ team }) => team)
@@ -30,6 +31,23 @@ export function collectTeams(/** @type {any[]} */ groups) {
 	}));
 }
 
+/** Return the teams among `groups`, and those that have only applications and so no group. */
+export async function loadTeams(/** @type {any[]} */ groups) {
+	const teams = collectTeams(groups);
+	await getChoices(POLICIES).loaded;
+	/** @type {any[]} */
+	const applications = getChoices(POLICIES)
+		.choices.map((/** @type {any} */ choice) => ({ ...choice, ...parseApplicationPolicy(choice.value) }))
+		.filter(({ team }) => team && !teams.some(({ name }) => name === team));
+	for (const [name, own] of Map.groupBy(applications, ({ team }) => team)) {
+		const [{ value, isDenied }] = own;
+		if (!isDenied && !isApplicationPolicy(value, await readText(value).catch(() => null))) continue;
+		const environments = [...new Set(own.map(({ environment }) => environment))].sort(compareEnvironments);
+		teams.push({ name, grants: [], environments });
+	}
+	return teams.sort((a, b) => compare(a.name, b.name));
+}
+
 /** Return the people and groups in `grants`, each with its highest level by environment. */
 function collectMembers(grants, allGroups) {
 	const members = new Map();
@@ -38,8 +56,7 @@ function collectMembers(grants, allGroups) {
 		members.get(id).levels.set(environment, level); // the grants are sorted by level
 	}
 	for (const grant of grants) {
-		for (const id of grant.member_entity_ids ?? [])
-			add(id, grant, { title: getChoices(PEOPLE).find(id)?.name ?? `Entity ${id.slice(0, 8)}` });
+		for (const id of grant.member_entity_ids ?? []) add(id, grant, describeMember(id));
 		for (const id of grant.member_group_ids ?? [])
 			add(id, grant, { title: allGroups.find((group) => group.id === id)?.name ?? id, isGroup: true });
 	}
@@ -53,7 +70,7 @@ const Members = (members, environments) =>
 		columns: [
 			{
 				title: "Member",
-				cell: (row) => (row.isGroup ? [Reference(GROUPS, row.id), " ", Muted("group")] : PersonLink(row)),
+				cell: (row) => (row.isGroup ? [Reference(GROUPS, row.id), " ", Muted("group")] : Member(row)),
 			},
 			...environments.map((title) => ({ title, cell: ({ levels }) => LEVELS[levels.get(title)] ?? Muted("None") })),
 		],

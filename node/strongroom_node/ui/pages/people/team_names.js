@@ -57,10 +57,14 @@ export function MembershipWarning(/** @type {string[]} */ ids) {
 	return managed.length > 0 && Warning(`The teams file sets the members of ${managed.join(", ")}.`);
 }
 
-/** Draw a warning if Terraform manages the policy. Others also start names with `app.`, so the rules must match too. */
-export function PolicyWarning(/** @type {string} */ name, /** @type {string | null} */ text) {
+/** Return whether a policy is an application's. Others also start names with `app.`, so the rules must match too. */
+export function isApplicationPolicy(/** @type {string} */ name, /** @type {string | null} */ text) {
 	const app = parseApplicationPolicy(name);
-	const isApplication = app && text?.includes(`/data/${app.team}/${app.environment}/${app.application}`);
-	const team = isApplication ? app.team : name.match(GRANT)?.groups.team;
+	return Boolean(app && text?.includes(`/data/${app.team}/${app.environment}/${app.application}`));
+}
+
+/** Draw a warning if Terraform manages the policy. */
+export function PolicyWarning(/** @type {string} */ name, /** @type {string | null} */ text) {
+	const team = isApplicationPolicy(name, text) ? parseApplicationPolicy(name).team : name.match(GRANT)?.groups.team;
 	return team && text !== null && Warning("This policy belongs to the team ", TeamLink(team), ".");
 }
