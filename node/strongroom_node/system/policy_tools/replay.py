@@ -277,7 +277,7 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def _describe_lifted_conditions(
-    query: UsageQuery, before: list[Policy], after: list[Policy]
+    query: UsageQuery, before: tuple[Policy, ...], after: tuple[Policy, ...]
 ) -> list[dict[str, Any]]:
     """Describe where a policy stops requiring approval or MFA. This reveals its paths, so the caller must read it."""
     engine = query.engine
