@@ -1,6 +1,7 @@
 """`kv undo`."""
 
 import json
+import shlex
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -94,6 +95,7 @@ def _plan_and_apply(context: Context, fields: dict[str, Any], snapshot_path: str
         )
     if is_table:
         context.streams.print_line(_format_summary(result, is_applied=is_applied))
+        _print_moves(context, plan)
     return PENDING if plan["changes"] and not is_applied else OK
 
 
@@ -155,6 +157,21 @@ def _print_plan(context: Context, plan: dict[str, Any]) -> None:
     context.streams.print_line("")
 
 
+def _print_moves(context: Context, plan: dict[str, Any]) -> None:
+    moves = plan.get("moves")  # the previous release does not record them
+    if not moves:
+        if not plan["changes"]:
+            context.streams.print_line(_MOVE_HINT)
+        return
+    count = format_count(plan["move_count"], "secret")
+    context.streams.print_line(f"Undo does not reverse the move of {count}. To do that, run:")
+    for move in moves:
+        command = [context.program, "kv", "move", "-yes", move["path"], move["original_path"]]
+        context.streams.print_line(escape_controls(f"  {shlex.join(command)}"))
+    if unlisted_count := plan["move_count"] - len(moves):
+        context.streams.print_line(f"... and {format_count(unlisted_count, 'more move')}")
+
+
 def _describe_change(change: dict[str, Any]) -> str:
     steps = [f"restore from the {change['restored_from']}"] if change["restored_from"] else []
     if change["action"]:
@@ -172,7 +189,7 @@ def _format_summary(result: dict[str, Any], *, is_applied: bool) -> str:
     return (
         "To apply the plan, run the command again with -yes."
         if result["changes"]
-        else f"Nothing to change.{skipped_note}\n{_MOVE_HINT}"
+        else f"Nothing to change.{skipped_note}"
     )
 
 

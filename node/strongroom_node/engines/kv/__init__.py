@@ -9,6 +9,7 @@ from strongroom_node.engines.kv import (
     events,
     expiry,
     metadata,
+    move_journal,
     subkeys,
     trash,
     v1,
@@ -39,7 +40,9 @@ def _validate_mount(mount: Mount) -> None:
 
 
 async def _run_periodic_work(engine: KVEngine) -> float:
-    return min(await expiry.emit_expiries(engine), await trash.purge_expired(engine))
+    return min(
+        await expiry.emit_expiries(engine), await trash.purge_expired(engine), await move_journal.purge_expired(engine)
+    )
 
 
 ENGINE = EngineType(

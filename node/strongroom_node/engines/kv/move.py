@@ -1,5 +1,6 @@
 """Move or copy KV v2 secrets with all their versions, within a mount or between two."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -8,6 +9,7 @@ import msgspec
 from strongroom_node.engines.kv import expiry
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
 from strongroom_node.engines.kv.events import estimate_event_bytes
+from strongroom_node.engines.kv.move_journal import MOVE_OVERHEAD_BYTES, record_moves
 from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_version_data, store_secret
 from strongroom_storage.transaction import Transaction
@@ -57,6 +59,9 @@ class SecretMover:
             + len(target_name.encode())
             + len((METADATA + name + METADATA + target_name).encode())
         )
+        if not self.is_copy:
+            paths = self.source.mount.path + name + self.target.mount.path + target_name
+            size += (len(paths.encode()) + MOVE_OVERHEAD_BYTES) * (1 if self.is_same_mount else 2)
         if self.is_rename:
             return 0, size
         keys = list_data_keys(secret)
@@ -79,6 +84,16 @@ class SecretMover:
         if not self.is_copy:
             erased_keys = [build_data_key(secret, number) for number in numbers]
             store_secret(self.source, source.tx, name, None, erased_keys=erased_keys, config=source.config)
+
+    def record(self, source_tx: Transaction, target_tx: Transaction, moves: Iterable[tuple[str, str, int]]) -> None:
+        """Add the old name, new name and creation time of each moved secret to the journals of both mounts."""
+        if self.is_copy:
+            return
+        source_path, target_path = self.source.mount.path, self.target.mount.path
+        entries = [(source_path + name, target_path + target_name, created) for name, target_name, created in moves]
+        record_moves(self.source, source_tx, entries)
+        if not self.is_same_mount:
+            record_moves(self.target, target_tx, entries)
 
 
 def is_copy_of(copy: SecretMetadata, secret: SecretMetadata) -> bool:

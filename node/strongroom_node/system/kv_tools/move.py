@@ -189,6 +189,7 @@ class _Move:
             if names != [item.name[len(folder) :] for item in self.checked_secrets]:
                 raise self._build_conflict_error()
         source, target = MountTransaction(tx, load_config(tx)), MountTransaction(target_tx, load_config(target_tx))
+        moves = []
         for planned in self.checked_secrets:
             item: _CheckedSecret | None = planned
             encoded_metadata = tx.get(METADATA + planned.name)
@@ -200,6 +201,8 @@ class _Move:
             if item is None:
                 raise self._build_conflict_error()
             self.mover.transfer(source, target, item.name, item.target_name, item.secret)
+            moves.append((item.name, item.target_name, item.secret.created))
+        self.mover.record(tx, target_tx, moves)
 
     def _build_conflict_error(self) -> BadRequest:
         return BadRequest(f"secrets at {self.source.path} were added or removed during the request; retry")

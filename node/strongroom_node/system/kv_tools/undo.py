@@ -43,6 +43,7 @@ from strongroom_node.system.kv_tools.search_cursor import (
     decrypt_cursor,
     encrypt_cursor,
 )
+from strongroom_node.system.kv_tools.undo_moves import MOVES_LISTED_MAX, UndoMoveSearch
 from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.transaction import Transaction
 
@@ -146,7 +147,10 @@ class FolderUndo:
         request, location = self._caller.request, self._location
         await self._scans.run_steps(self._scan())
         warnings = self._list_warnings()
-        if not self._secret_count and self._start_cursor is None:
+        move_search = UndoMoveSearch(self._components, self._caller, location)
+        if request.get("dry_run") and self._time is not None and not self.snapshot_records.time:
+            await self._scans.run_steps(move_search.scan(self._time))
+        if not self._secret_count and not move_search.count and self._start_cursor is None:
             raise NotFound("; ".join([location.build_not_found_message(), "undo does not reverse a move", *warnings]))
         if not request.get("dry_run"):
             if not request.get("partial"):
@@ -163,6 +167,8 @@ class FolderUndo:
             "next": self._build_cursor(),
             "problems": self._problems,
             "problem_count": self._problem_count,
+            "moves": move_search.moves,
+            "move_count": move_search.count,
         }
         return Response(data=data, warnings=warnings)
 
@@ -392,8 +398,13 @@ RESPONSE_FIELDS: Final[dict[str, Field]] = {
         f"The first {PROBLEMS_LISTED_MAX} secrets that cannot be restored, with path, reason, message."
     ),
     "problem_count": Int("Total number of problems."),
+    "moves": AnyValue(
+        f"For a dry run: the first {MOVES_LISTED_MAX} secrets that were moved since then, with path and original_path. "
+        "`sys/move` returns them."
+    ),
+    "move_count": Int("Total number of those secrets."),
 }
-UNAUDITED_FIELDS: Final = frozenset({"changes", "problems"})
+UNAUDITED_FIELDS: Final = frozenset({"changes", "problems", "moves"})
 """Response fields that are not audited. Each change has its own audit entries.
 
 Hashing thousands of changes for the response's audit entry would stall the node.

@@ -162,6 +162,8 @@ def test_undo_lists_unrestorable_secrets_and_needs_the_partial_flag_or_a_snapsho
     assert cluster.root(cluster.leader(), "GET", "secret/data/u/destroyed").data["data"] == {"password": MARKED}
     code, text = strongroom("kv", "undo", to, "secret/u/changed", token=token)
     assert (code, text.startswith("Nothing to change.\nUndo does not reverse a move.")) == (0, True)
+    assert strongroom("kv", "move", "-yes", "secret/u/changed", "secret/u/renamed")[0] == 0
+    assert "kv move -yes secret/u/renamed secret/u/changed" in strongroom("kv", "undo", to, "secret/u/changed")[1]
 
 
 def test_the_mount_flag_applies_to_each_path(cluster, strongroom):

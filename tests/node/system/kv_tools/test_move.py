@@ -58,7 +58,9 @@ async def test_moved_folder_keeps_all_versions_and_timestamps(node, team, target
     assert await dump_folder(node, target) == team
     assert await dump_folder(node, "secret/team/") == (team if copy else {})
     assert await get(node, "secret/teammate") == "stays"
-    assert len(list_records(node, "secret/") + list_records(node, "other/")) == record_count + (15 if copy else 0)
+    journal_count = 1 if target.startswith("secret/") else 2
+    added_count = 15 if copy else journal_count
+    assert len(list_records(node, "secret/") + list_records(node, "other/")) == record_count + added_count
 
 
 async def test_a_copy_shares_no_data_with_its_source(node, team):

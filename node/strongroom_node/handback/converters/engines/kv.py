@@ -16,6 +16,7 @@ from strongroom_node.engines.kv.engine import (
 )
 from strongroom_node.engines.kv.expiry import EXPIRY
 from strongroom_node.engines.kv.history import ImportedHistory, ImportedVersion
+from strongroom_node.engines.kv.move_journal import MOVES
 from strongroom_node.engines.kv.record import Config, DeletionPeriod, SecretMetadata, SecretVersion
 from strongroom_node.engines.kv.trash import TRASH, TrashedSecret
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
@@ -137,7 +138,7 @@ class _VersionedWriter:
                 self._put_secret(item, record.name, secret, {1: item.read(record)})
         if next(mount.scan(TRASH), None) is not None:
             mount.report_change("", "deleted secrets can no longer be restored from the trash")
-        mount.discard(TRASH, EXPIRY, VERSIONS)
+        mount.discard(TRASH, EXPIRY, MOVES, VERSIONS)
 
     def _convert_secret(self, item: HandbackItem, name: str, secret: SecretMetadata) -> None:
         records = {
