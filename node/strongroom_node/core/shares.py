@@ -23,7 +23,8 @@ PRUNE_ENTRIES_MAX: Final = 8
 class Share(msgspec.Struct, frozen=True):
     """The origin of a link. Its holder never sees this; only the sender and the audit log do.
 
-    `path` starts at the root namespace. `sender` is an entity ID, or the storage key of a token without an entity.
+    `path` starts at the root namespace, and is empty if the values have no recorded source.
+    `sender` is an entity ID, or the storage key of a token without an entity.
     `shared_by` is that token's display name, and `shared_at` is in Unix seconds.
     """
 
@@ -35,8 +36,10 @@ class Share(msgspec.Struct, frozen=True):
     mount_accessor: str = ""
     """Identifies the secret's mount after it has moved. Both fields are empty in a link of release 0.6.0."""
 
-    def build_event(self, operation: str) -> ShareEvent:
-        """Build what the audit record of an operation on the link says about it."""
+    def build_event(self, operation: str) -> ShareEvent | None:
+        """Build what the audit record of an operation on the link says about its source, if it has one."""
+        if not self.path:
+            return None
         shared_at = format_rfc3339(self.shared_at)
         return ShareEvent(operation, self.path, self.shared_by, shared_at, self.mount_point, self.mount_accessor)
 

@@ -285,6 +285,7 @@ def test_share_link_can_be_listed_and_withdrawn(user):
     share = json.loads(user.run("kv share -ttl=10m -format=json v2/app"))
     assert share["expires_after"].startswith("10m")
     assert share["accessor"] in user.run("kv share -list v2/app")
+    assert share["accessor"] in user.run("kv share -list")
     user.run("kv share -list v2/other", 2)
     user.run(f"kv share -withdraw={share['accessor']}")
     user.run("unwrap", 2, VAULT_TOKEN=share["link"].partition("token=")[2])

@@ -31,6 +31,8 @@ def _share_secret(context: Context) -> int:
     other_flags = [name for name in ("field", "key", "ttl", "version") if flags.is_provided(name)]
     if (is_listing or is_withdrawal) and (other_flags or (is_listing and is_withdrawal)):
         raise UsageFailed("-list and -withdraw cannot be combined with each other, or with the flags for a new link")
+    if is_listing and not context.arguments:
+        return _list_links(context, None)
     if len(context.arguments) != (0 if is_withdrawal else 1):
         raise UsageFailed("Specify either the path of a secret or -withdraw")
     if is_withdrawal:
@@ -41,15 +43,18 @@ def _share_secret(context: Context) -> int:
     return _list_links(context, kv) if is_listing else _create_link(context, kv)
 
 
-def _list_links(context: Context, kv: KVPath) -> int:
+def _list_links(context: Context, kv: KVPath | None) -> int:
     shares = context.call("Error listing links", "GET", SHARE_PATH, is_wrapped=False).data()["shares"]
-    shares = [share for share in shares if share["path"] == build_data_path(kv)]
+    shares = [share for share in shares if kv is None or share["path"] == build_data_path(kv)]
     if context.format != "table":
         return print_value(context, shares)
     if not shares:
-        raise CommandFailed(f"You have no open links to {kv.v1_path}")
-    rows = [[share["accessor"], f"{share['shared_at'][:19]}Z", f"{share['expire_time'][:19]}Z"] for share in shares]
-    context.streams.print_table(("Accessor", "Shared", "Expires"), rows)
+        raise CommandFailed("You have no open links" + ("" if kv is None else f" to {kv.v1_path}"))
+    rows = [
+        [share["accessor"], f"{share['shared_at'][:19]}Z", f"{share['expire_time'][:19]}Z", share["path"] or "n/a"]
+        for share in shares
+    ]
+    context.streams.print_table(("Accessor", "Shared", "Expires", "Path"), rows)
     return OK
 
 
@@ -105,22 +110,29 @@ def _read_values(context: Context, kv: KVPath) -> dict[str, str]:
 
 
 def _wrap_values(context: Context, kv: KVPath, values: dict[str, Any]) -> Body:
-    """Wrap values. Vault cannot record their source, and neither can Strongroom if the read needs approval or MFA."""
+    """Wrap values. Their source is not recorded if its read needs approval or MFA, and Vault records no link at all."""
     ttl = format_duration(context.flags.get_int("ttl"))
-    body = {"path": build_data_path(kv), "data": values, "ttl": ttl}
-    try:
-        response = context.call(_ERROR_PREFIX, "PUT", SHARE_PATH, body, is_wrapped=False)
-    except CommandFailed as error:
-        if error.status not in {403, 404, 405}:
-            raise
-        wrapping_context = context._replace(flags=context.flags.override("wrap-ttl", ttl))
-        response = wrapping_context.call(_ERROR_PREFIX, "PUT", WRAP_PATH, values)
-        context.streams.print_stderr(
-            "WARNING! The server did not accept the secret as this link's source. "
-            "The secret's audit view will not show the link, and you cannot withdraw it."
-        )
-    wrap_info: Body = response.json()["wrap_info"]
+    response = _try_share(context, {"path": build_data_path(kv), "data": values, "ttl": ttl})
+    if response is None:
+        warning = "The secret's audit view will not show the link"
+        response = _try_share(context, {"data": values, "ttl": ttl})
+        if response is None:
+            wrapping_context = context._replace(flags=context.flags.override("wrap-ttl", ttl))
+            response = wrapping_context.call(_ERROR_PREFIX, "PUT", WRAP_PATH, values).json()
+            warning += ", and you cannot withdraw it"
+        context.streams.print_stderr(f"WARNING! The server did not accept the secret as this link's source. {warning}.")
+    wrap_info: Body = response["wrap_info"]
     return wrap_info
+
+
+def _try_share(context: Context, body: dict[str, Any]) -> Any:
+    """Return the response, or None if the server does not record such a link. The previous release requires a path."""
+    try:
+        return context.call(_ERROR_PREFIX, "PUT", SHARE_PATH, body, is_wrapped=False).json()
+    except CommandFailed as error:
+        if error.status in {403, 404, 405} or "path and data are required" in str(error):
+            return None
+        raise
 
 
 SHARE: Final = Command(
@@ -136,7 +148,7 @@ has no web UI, the output also has an "unwrap" command for the recipient.
     flags=(
         *OUTPUT,
         Flag("key", "Share only this key. May be repeated.", kind="strings"),
-        Flag("list", "List your open links to the secret.", kind="bool"),
+        Flag("list", "List your open links to the secret, or without KEY all of them.", kind="bool"),
         MOUNT,
         Flag("ttl", "How long the link can be opened.", kind="duration", default="1h"),
         Flag("version", "The version to share.", kind="uint"),

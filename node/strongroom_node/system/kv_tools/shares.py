@@ -48,22 +48,23 @@ async def _may_wrap(authorizer: Authorizer, request: Request) -> bool:
 
 
 async def create_share(engine: "SystemEngine", request: Request) -> Response:
-    """Wrap values of a secret that the caller may read."""
+    """Wrap values so that the caller can withdraw them. Their source, if named, must be a secret that it may read."""
     components = engine.components
     authorizer = await authorize_self_service(components, request)
     path, data, ttl = request.get("path", ""), request.get("data"), request.get("ttl")
-    if not path or not data or ttl < 1:
-        raise BadRequest("path and data are required, and ttl must be at least one second")
-    route = authorizer.find_route(path)
-    if not (route and await _may_read_secret(authorizer, route.mount, path) and await _may_wrap(authorizer, request)):
+    if not data or ttl < 1:
+        raise BadRequest("data is required, and ttl must be at least one second")
+    route = authorizer.find_route(path) if path else None
+    is_source_allowed = not path or (route and await _may_read_secret(authorizer, route.mount, path))
+    if not (is_source_allowed and await _may_wrap(authorizer, request)):
         raise deny_request(request)
     share = Share(
-        components.namespace.path + path,
+        path and components.namespace.path + path,
         _identify_sender(components, request),
         request.auth.display_name if request.auth else "",
         engine.system.now(),
-        components.namespace.path + route.mount.path,
-        route.mount.accessor,
+        components.namespace.path + route.mount.path if route else "",
+        route.mount.accessor if route else "",
     )
     info = await components.wrapping.create_share(request, Response(data=data), share, ttl)
     return Response(wrap_info=info, source=share.build_event("share"))
@@ -97,7 +98,7 @@ PATHS: Final = allow_in_namespaces(
     Path(
         "wrapping/share",
         fields={
-            "path": Text("API path of the KV secret, such as secret/data/db.", required=True, max_length=4096),
+            "path": Text("API path of the values' KV secret, if any, such as secret/data/db.", max_length=4096),
             "data": Map("The values to share.", required=True, secret=True, max_length=BULK_LENGTH_MAX),
             "ttl": Duration("How long the link can be opened.", default=3600),
         },
@@ -108,8 +109,8 @@ PATHS: Final = allow_in_namespaces(
         reaches=Reach.CHECKED_BY_HANDLER,
         write_exposure=Exposure.TRANSIENT,
         help="Share a secret's values through a wrapping token, or list your open links.",
-        description="Needs `read` on the secret, without approval or MFA, and `update` on `sys/wrapping/wrap`. "
-        "`sys/audit-find` reports the share and its opening under the secret's path.",
+        description="Needs `update` on `sys/wrapping/wrap`, and with `path` also `read` on the secret, without "
+        "approval or MFA. `sys/audit-find` then reports the share and its opening under the secret's path.",
     ),
     Path(
         "wrapping/share/withdraw",

@@ -109,10 +109,22 @@ async def test_secret_whose_read_needs_mfa_or_a_denied_wrap_in_a_child_namespace
         )
 
 
-@pytest.mark.parametrize("fields", [{"path": ""}, {"data": {}}, {"ttl": 0}])
-async def test_share_without_a_path_values_or_a_ttl_is_rejected(node, fields):
+@pytest.mark.parametrize("fields", [{"data": {}}, {"ttl": 0}])
+async def test_share_without_values_or_a_ttl_is_rejected(node, fields):
     body = {"path": SECRET, "data": {"k": "v"}} | fields
     assert isinstance(await node.expect_error("update", SHARE, "root", body), BadRequest)
+
+
+async def test_link_without_a_source_needs_only_wrapping_and_can_be_withdrawn(node):
+    denied = await create_token(node, {SECRET: "read"})
+    assert isinstance(await node.expect_error("update", SHARE, denied, data={"k": "v"}), PermissionDenied)
+    sender = await create_token(node, {"sys/wrapping/wrap": "update"})
+    opened, withdrawn = [await share(node, sender, path="") for _ in range(2)]
+    assert json.loads((await node.request("update", UNWRAP, opened.token)).raw.body)["data"] == {"k": "s3cret"}
+    assert await list_open(node, sender) == [withdrawn.accessor]
+    await node.request("update", WITHDRAW, sender, accessor=withdrawn.accessor)
+    assert isinstance(await node.expect_error("update", UNWRAP, withdrawn.token), BadRequest)
+    assert [entry for entry in await find(node, "*") if "share" in entry["operation"]] == []
 
 
 async def test_source_is_hidden_from_the_holder_other_users_and_an_auditor_with_a_deny(node):
