@@ -17,7 +17,13 @@ export const sessionEvents = new EventTarget();
 
 const channel = new BroadcastChannel("strongroom-session");
 const CHECK_INTERVAL_MS = 5000;
+const VERIFY_INTERVAL_MS = 15_000; // how long an idle tab shows what it has loaded after its token is revoked
+const REVOKED = "Your token has expired or was revoked.";
 let wasActive = false;
+/** @type {() => {isDirty: () => boolean, draft?: object} | null} */
+let getPage = () => null;
+/** The edit that an expired login interrupted. It stays in memory only, and only the same person gets it back. */
+let interrupted = null;
 
 export const isSealed = () => Boolean(session.seal?.sealed);
 const notify = () => sessionEvents.dispatchEvent(new Event("change"));
@@ -38,6 +44,7 @@ async function adopt(token, isOwned) {
 	setToken(token);
 	const user = identifyUser();
 	tabState.save("login", isRoot() ? null : { token, isOwned, user, logoutCount: preferences.load("logoutCount") });
+	if (interrupted?.user !== user) interrupted = null;
 	if (history.state?.user && history.state.user !== user) forgetPage();
 	const home = session.token.namespace_path ?? ""; // a token is valid only there and below
 	if (!`${currentNamespace()}/`.startsWith(home)) setNamespace(home.slice(0, -1));
@@ -50,15 +57,14 @@ async function resumeLogin() {
 	if (!login) return;
 	if (login.logoutCount !== preferences.load("logoutCount")) return clear("", login.user);
 	// After any other error, such as during a failover, the next reload tries again.
-	await adopt(login.token, login.isOwned).catch(
-		({ status }) => status === 403 && clear("Your token has expired or was revoked.", login.user),
-	);
+	await adopt(login.token, login.isOwned).catch(({ status }) => status === 403 && clear(REVOKED, login.user));
 }
 
 /** End the session. The address stays, so that `user` can continue on the page; anyone else starts at Home. */
 function clear(notice, user = session.token && identifyUser()) {
 	if (user) history.replaceState({ user }, "");
 	setToken("");
+	getPage = () => null;
 	tabState.save("login", null);
 	tabState.save("recent", null);
 	sessionEvents.dispatchEvent(new Event("logout"));
@@ -66,7 +72,43 @@ function clear(notice, user = session.token && identifyUser()) {
 	notify();
 }
 
+/** Tell the session how to find the current page. If the login expires, a page's `draft` is kept for `takeDraft`. */
+export const watchPage = (/** @type {typeof getPage} */ findPage) => (getPage = findPage);
+
+/** Return the draft that this page had when the login expired, once. */
+export function takeDraft() {
+	const draft = interrupted?.route === location.hash ? interrupted.draft : null;
+	interrupted = null;
+	return draft;
+}
+
+function clearAfterExpiry(reason) {
+	const page = getPage();
+	if (!page?.isDirty()) return clear(reason);
+	const user = session.token.entity_id;
+	interrupted = user && page.draft ? { user, route: location.hash, draft: page.draft } : null;
+	clear(`${reason} Your changes were not saved.${interrupted ? " Log in again in this tab to continue them." : ""}`);
+}
+
+/** End the session in all tabs that share the token, if the server no longer accepts it. */
+async function verifyToken() {
+	const token = getToken();
+	const status = await lookUp(token).then(
+		() => 200,
+		(error) => error.status,
+	);
+	if (status !== 403 || token !== getToken()) return;
+	channel.postMessage({ type: "revoked", accessor: session.token.accessor });
+	clearAfterExpiry(REVOKED);
+}
+
+// A lookup would spend one of a token's limited uses. With a root token, the top bar's polling notices a revocation.
+function verifyIdleToken() {
+	if (session.token && !document.hidden && !isSealed() && !session.token.num_uses && !isRoot()) verifyToken();
+}
+
 function clearAfterLogout(notice) {
+	interrupted = null;
 	if (session.token) forgetPage();
 	clear(notice);
 }
@@ -106,7 +148,7 @@ export async function refreshSeal() {
 function checkExpiry() {
 	if (!session.expiresAt) return;
 	const remaining = (session.expiresAt - Date.now()) / 1000;
-	if (remaining <= 0) return clear("Your token has expired.");
+	if (remaining <= 0) return clearAfterExpiry("Your token has expired.");
 	if (wasActive && session.isOwned && session.token.renewable && remaining < session.token.creation_ttl / 2) {
 		renew().catch(() => {}); // retried after the next activity
 	}
@@ -121,19 +163,18 @@ export function startSession() {
 		if (data.type === "login" && data.token !== getToken()) adopt(data.token, data.isOwned).catch(() => {});
 		if (data.type === "renewed" && session.token && data.accessor === session.token.accessor)
 			session.expiresAt = data.expiresAt;
+		if (data.type === "revoked" && data.accessor === session.token?.accessor) verifyToken();
 		if (data.type === "logout") clearAfterLogout("");
 	};
 	channel.postMessage({ type: "hello" });
 	events.addEventListener("error", (/** @type {CustomEvent} */ { detail: error }) => {
 		if (error.status === 503 && /sealed/.test(error.message)) refreshSeal().catch(() => {});
-		if (error.status !== 403 || !session.token) return;
 		// A revoked token and a missing capability get the same response.
-		const token = getToken();
-		lookUp(token).catch(({ status }) => {
-			if (status === 403 && token === getToken()) clear("Your token has expired or was revoked.");
-		});
+		if (error.status === 403 && session.token) verifyToken();
 	});
 	for (const type of ["keydown", "pointerdown"]) addEventListener(type, () => (wasActive = true));
 	setInterval(checkExpiry, CHECK_INTERVAL_MS);
+	setInterval(verifyIdleToken, VERIFY_INTERVAL_MS);
+	document.addEventListener("visibilitychange", verifyIdleToken);
 	return Promise.all([resumeLogin(), refreshSeal().catch(() => {})]); // the login reports an unreachable server
 }

@@ -26,7 +26,7 @@ import { ManualLink } from "./manual.js";
 import { CATALOG_PATHS, findPage, listPermitted, refreshPagesWithData } from "./pages/registry.js";
 import { h, redraw } from "./render.js";
 import { currentNamespace, currentRoute, link } from "./router.js";
-import { isSealed, refreshSeal, session } from "./session.js";
+import { isSealed, refreshSeal, session, watchPage } from "./session.js";
 import { recordVisit } from "./shortlist.js";
 
 const PLACEHOLDER_DELAY_MS = 150; // a faster page replaces the previous one without a flash
@@ -81,6 +81,7 @@ export async function openShell(signal) {
 	addEventListener("hashchange", (event) => leavePage(state, event), { signal });
 	addEventListener("beforeunload", (event) => findQuestion(state.page) && event.preventDefault(), { signal });
 	addEventListener("keydown", (event) => handleShortcut(state, event), { signal });
+	watchPage(() => state.page);
 	watchApprovals(signal, () => state.isLoading);
 	openPage(state);
 	return () =>
