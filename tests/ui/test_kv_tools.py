@@ -103,7 +103,7 @@ def test_deleted_secrets_are_restored_from_the_trash_and_by_a_point_in_time_roll
     expect(tab.page.get_by_role("dialog")).to_contain_text(f"{mount}/sub/b")
     api.write(f"{mount}/data/a", data={"k": "after the plan"})
     tab.click("Delete")
-    tab.expect_status("Deleted 2 secrets")
+    tab.expect_status("Deleted 1 secret.")
     assert api.read(f"{mount}/data/a")["data"] == {"k": "after the plan"}
     assert api.read(f"{mount}/data/sub/b") is None
 

@@ -93,7 +93,7 @@ def test_names_and_values_are_not_rendered_as_html_and_a_new_secret_overwrites_n
     assert tab.page.locator("img").count() == 0
 
 
-def test_an_edit_preserves_other_values_and_shows_a_concurrent_change(tab, api):
+def test_an_edit_preserves_other_values_and_a_concurrent_change(tab, api):
     mount = api.mount("kv-v2")
     data = {"a": "1", "id": 12345678901234567891, "nested": {"on": True}, "pem": "x\r\ny\r\n", "__proto__": "p"}
     api.write(f"{mount}/data/app", data=data)
@@ -103,14 +103,9 @@ def test_an_edit_preserves_other_values_and_shows_a_concurrent_change(tab, api):
     dialog = tab.page.get_by_role("dialog")
     expect(dialog.locator(".diff")).to_have_text("achanged")
     api.write(f"{mount}/data/app", data={**data, "theirs": "x"})
-    tab.allow("status of 400")
-    tab.click("Save")
-    expect(dialog).to_contain_text("changed while you edited it")
-    expect(dialog.locator(".diff")).to_contain_text("theirsremoved")
-    assert api.read(f"{mount}/data/app")["data"]["theirs"] == "x"
     tab.click("Save")
     tab.expect_status("Saved version 3")
-    assert api.read(f"{mount}/data/app")["data"] == {**data, "a": "2"}
+    assert api.read(f"{mount}/data/app")["data"] == {**data, "a": "2", "theirs": "x"}
 
 
 def test_json_number_literals_are_preserved_exactly_through_an_edit_an_undo_and_a_diff(tab, api):

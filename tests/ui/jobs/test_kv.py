@@ -105,22 +105,22 @@ def test_missing_keys_get_typed_and_generated_values_without_a_copy_of_productio
         user.tab.expect_text("4 missing somewhere")
         user.tab.check_accessibility()
         user.click("Add password of db to dev")
-        expect(dialog.get_by_label("Value", exact=True)).to_be_focused()
+        expect(dialog.get_by_label("password", exact=True)).to_be_focused()
         user.page.keyboard.type("pa$$ word#1")
         user.tab.check_accessibility()
         user.click("Add")
     user.tab.expect_text("3 missing somewhere")
 
     user.click("Add port of db to dev")
-    dialog.get_by_label("Value", exact=True).fill("five")
+    dialog.get_by_label("port", exact=True).fill("five")
     user.click("Add")
     expect(dialog).to_contain_text("must be valid JSON")
-    dialog.get_by_label("Value", exact=True).fill("5433")
+    dialog.get_by_label("port", exact=True).fill("5433")
     user.click("Add")
     user.tab.expect_text("2 missing somewhere")
 
     user.click("Add token of db to dev")
-    user.click("Generate")
+    user.click("Generate token")
     user.click("Add")
     user.tab.expect_text("1 missing somewhere")
     data = job_api.read(f"{mount}/data/dev/db")["data"]
@@ -139,9 +139,9 @@ def test_typed_value_does_not_overwrite_a_concurrent_change(open_user, job_api):
     job_api.write(f"{mount}/data/dev", data={"b": "earlier"})
     user.click("Add b to dev")
     dialog = user.page.get_by_role("dialog")
-    expect(dialog).to_contain_text("The key was added in the meantime")
+    dialog.get_by_label("b", exact=True).fill("typed")
+    expect(dialog).to_contain_text("Someone else also changed b")
     job_api.write(f"{mount}/data/dev", data={"b": "later"})
-    dialog.get_by_label("Value", exact=True).fill("typed")
     user.click("Add")
     expect(dialog).to_contain_text("Not saved")
     assert job_api.read(f"{mount}/data/dev")["data"] == {"b": "later"}
@@ -175,7 +175,7 @@ def test_share_link_reveals_a_secret_once_without_a_login(open_user, job_api):
 
     user.tab.allow("status of 400")
     user.page.goto(url)
-    user.tab.expect_text("expired or was already opened")
+    user.tab.expect_text("was already opened")
 
 
 def test_download_names_a_reserved_key_and_the_editor_a_repeated_one(open_user, job_api):

@@ -1,17 +1,19 @@
 // Move, copy, delete or return several secrets and folders. Each action shows its plan first.
 
 import { loadCapabilities, OWN_WARNINGS, read, remove, write } from "../../api.js";
+import { findMount } from "../../catalog.js";
 import { Button, Field, focus, Notice } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
-import { announce, offerUndo } from "../../components/status.js";
+import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
-import { pluralize } from "../../format.js";
+import { formatNames, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
+import { createBatch, reportBatch } from "./batch.js";
 import { describeState, locate, walkFolder } from "./store.js";
 
 const PLAN_ROWS_MAX = 100;
-const DELETE_SECRETS_MAX = 1000; // one request each
+const BATCH_SECRETS_MAX = 1000; // one request each
 const HOUR_MS = 3_600_000;
 
 const sum = (rows, count) => rows.reduce((total, row) => total + count(row), 0);
@@ -25,17 +27,6 @@ function PlanTable(rows) {
 		Table({ label: "Plan", columns, rows, limit: PLAN_ROWS_MAX }),
 		rows.length > PLAN_ROWS_MAX && h("p", { class: "muted" }, `And ${rows.length - PLAN_ROWS_MAX} more.`),
 	];
-}
-
-// Run `task` on one item after the other. Each is its own transaction, so a failure says how far the action got.
-async function runInOrder(items, task) {
-	for (const [index, item] of items.entries()) {
-		try {
-			await task(item);
-		} catch (error) {
-			throw new Error(`${index} of ${items.length} done. Stopped at ${item.path}: ${error.message}`);
-		}
-	}
 }
 
 /**
@@ -96,36 +87,62 @@ function describeReaders(plans) {
 	});
 }
 
+const planMove = async (from, to, copy = false) => (await write("sys/move", { from, to, copy, dry_run: true })).data;
+
+function Readers(plans) {
+	const readers = describeReaders(plans);
+	return readers.length
+		? Notice("warning", readers.join("\n"))
+		: h("p", { class: "muted" }, "No policy gains or loses access.");
+}
+
+// The target folder may have other secrets, so a move is undone secret by secret. Null if there are too many for that.
+async function listReverseMoves({ from, to, secrets }) {
+	if (secrets > BATCH_SECRETS_MAX) return null;
+	const names = from.endsWith("/") ? await walkFolder(locate(findMount(from), from), BATCH_SECRETS_MAX) : [""];
+	return names.map((name) => ({ path: to + name, to: from + name }));
+}
+
+// A move whose response was lost has been applied if its source is gone and it could be reversed.
+async function resolveFailedMove(batch) {
+	if (!batch.failed) return;
+	const { path, from, to } = batch.failed;
+	const isGone = await planMove(from, to).then(
+		() => false,
+		({ status }) => status === 404,
+	);
+	if (!isGone || !(await planMove(to, from).catch(() => null))) return;
+	batch.done.set(path, batch.failed);
+	batch.failed = null;
+}
+
 /** Move or copy the `items` of a folder with their history. A single item can also get a new name. */
-export function confirmTransfer(folder, /** @type {any[]} */ items, { isCopy }) {
+export async function confirmTransfer(folder, /** @type {any[]} */ items, { isCopy }) {
 	const [verb, participle] = isCopy ? ["Copy", "Copied"] : ["Move", "Moved"];
 	const isSingle = items.length === 1;
+	const batch = createBatch();
+	async function transfer(row) {
+		row.reverseMoves = isCopy ? null : await listReverseMoves(row).catch(() => null);
+		row.secrets = (await write("sys/move", { from: row.from, to: row.to, copy: isCopy })).data.secrets;
+	}
 	async function plan(text) {
 		const target = text.trim().replace(/^\//, "");
 		const plans = [];
-		for (const { path } of items) {
+		if (!isCopy) await resolveFailedMove(batch);
+		for (const { path } of items.filter((item) => !batch.done.has(item.path))) {
 			const to = isSingle ? target : target.replace(/\/?$/, "/") + path.slice(folder.path.length);
-			plans.push({ path, ...(await write("sys/move", { from: path, to, copy: isCopy, dry_run: true })).data });
+			plans.push({ path, target, ...(await planMove(path, to, isCopy)) });
 		}
-		const readers = describeReaders(plans);
 		const describe = ({ to, secrets, versions }) =>
 			`${verb} to ${to} (${pluralize(secrets, "secret")}, ${pluralize(versions, "version")})`;
-		const view = () => [
-			PlanTable(plans.map((row) => ({ path: row.path, text: describe(row) }))),
-			readers.length
-				? Notice("warning", readers.join("\n"))
-				: h("p", { class: "muted" }, "No policy gains or loses access."),
+		const rows = [
+			...plans.map((row) => ({ path: row.path, text: describe(row) })),
+			...[...batch.done.values()].map(({ path, to }) => ({
+				path,
+				text: `Already ${participle.toLowerCase()} to ${to}`,
+			})),
 		];
-		async function run() {
-			await runInOrder(plans, ({ from, to }) => write("sys/move", { from, to, copy: isCopy }));
-			announce(
-				`${participle} ${pluralize(
-					sum(plans, (row) => row.secrets),
-					"secret",
-				)} to ${target}.`,
-			);
-		}
-		return { view, run };
+		return { view: () => [Readers(plans), PlanTable(rows)], run: () => batch.run(plans, transfer) };
 	}
 	const field = {
 		label: isSingle ? "New path" : "Destination folder",
@@ -133,7 +150,19 @@ export function confirmTransfer(folder, /** @type {any[]} */ items, { isCopy }) 
 		help: "In any KV version 2 mount. All versions go along, and nothing is overwritten.",
 	};
 	const title = `${verb} ${isSingle ? items[0].name : pluralize(items.length, "item")}`;
-	return confirmPlan({ title, action: verb, field, value: isSingle ? items[0].path : folder.path, plan });
+	await confirmPlan({ title, action: verb, field, value: isSingle ? items[0].path : folder.path, plan });
+	await batch.settle();
+	if (!isCopy) await resolveFailedMove(batch);
+	const done = [...batch.done.values()];
+	if (!done.length) return;
+	const count = sum(done, (row) => row.secrets);
+	reportBatch(folder, {
+		text: `${participle} ${pluralize(count, "secret")} to ${formatNames([...new Set(done.map((row) => row.target))])}.`,
+		problem: done.length < items.length && `That is ${done.length} of the ${items.length} selected items.`,
+		effect: "Undo moves them back.",
+		items: done.every((row) => row.reverseMoves) ? done.flatMap((row) => row.reverseMoves) : null,
+		revert: ({ path, to }) => write("sys/move", { from: path, to }),
+	});
 }
 
 /** Format milliseconds for a `datetime-local` field. */
@@ -151,29 +180,58 @@ export function describeChange({ restored_from: source, action, version, new_ver
 	return steps.replace(/^./, (letter) => letter.toUpperCase());
 }
 
-/** Return secrets and folders to their state at a time that the user enters. */
+const isBelow = (path, parent) => (parent.endsWith("/") ? path.startsWith(parent) : path === parent);
+
+// `sys/undo` names the secrets that were moved, but only `sys/move` may return them.
+async function planReturn(items, to) {
+	const bodies = [];
+	const addPlan = async (path) => bodies.push(await write("sys/undo", { path, to, dry_run: true }, null, OWN_WARNINGS));
+	for (const { path } of items) await addPlan(path);
+	const origins = new Map(bodies.flatMap(({ data }) => data.moves ?? []).map((row) => [row.path, row.original_path]));
+	const moves = [];
+	const problems = [];
+	for (const [path, origin] of origins) {
+		try {
+			moves.push({ ...(await planMove(path, origin)), path, text: `Move back to ${origin}` });
+			if (!items.some((item) => isBelow(path, item.path))) await addPlan(path);
+		} catch (error) {
+			problems.push({ path, message: `It was moved from ${origin}, and cannot return: ${error.message}` });
+		}
+	}
+	const plans = bodies.map(({ data }) => data);
+	return {
+		moves,
+		plans: plans.filter(({ changes }) => changes.length),
+		problems: [...problems, ...plans.flatMap((plan) => plan.problems)],
+		isTooLarge: plans.some((plan) => plan.remaining || plan.move_count > plan.moves?.length),
+		warnings: [...new Set(bodies.flatMap((body) => body.warnings ?? []))],
+	};
+}
+
+/** Return secrets and folders to their paths and their state at a time that the user enters. */
 export function confirmReturn(/** @type {{path: string}[]} */ items, value = formatLocalTime(Date.now() - HOUR_MS)) {
 	async function plan(text) {
 		const to = new Date(text).toISOString();
-		const plans = [];
-		for (const { path } of items) plans.push(await write("sys/undo", { path, to, dry_run: true }, null, OWN_WARNINGS));
-		const changes = plans.flatMap(({ data }) => data.changes.map((row) => ({ ...row, text: describeChange(row) })));
-		const problems = plans.flatMap(({ data }) =>
-			data.problems.map(({ path, message }) => ({ path, text: message, isProblem: true })),
-		);
-		const warnings = [...new Set(plans.flatMap((body) => body.warnings ?? []))];
-		const isBlocked = problems.length > 0 || plans.some(({ data }) => data.remaining);
+		const { moves, plans, problems, isTooLarge, warnings } = await planReturn(items, to);
+		const changes = [
+			...plans.flatMap((each) => each.changes.map((row) => ({ ...row, text: describeChange(row) }))),
+			...moves,
+		];
+		const rows = [...problems.map(({ path, message }) => ({ path, text: message, isProblem: true })), ...changes];
+		const isBlocked = problems.length > 0 || isTooLarge;
 		const view = () => [
-			changes.length + problems.length
-				? PlanTable([...problems, ...changes])
-				: h("p", null, "Nothing has changed since then."),
 			isBlocked && Notice("danger", "This cannot be done completely. Select less, or use strongroom kv undo -partial."),
+			moves.length > 0 && Readers(moves),
+			rows.length ? PlanTable(rows) : h("p", null, "Nothing has changed since then."),
 			warnings.map((warning) => h("p", { class: "help" }, `Note: ${warning}.`)),
 		];
 		async function run() {
-			const changed = plans.map(({ data }) => data).filter((data) => data.changes.length);
-			await runInOrder(changed, ({ path }) => write("sys/undo", { path, to }));
-			announce(`Returned ${pluralize(changes.length, "secret")} to their earlier state.`);
+			const returned = new Set(moves.map(({ path }) => path));
+			await createBatch().run(plans, async ({ path }) => {
+				for (const change of (await write("sys/undo", { path, to })).data.changes) returned.add(change.path);
+			});
+			await createBatch().run(moves, (move) => write("sys/move", { from: move.from, to: move.to }));
+			announce(`Returned ${pluralize(returned.size, "secret")} to their earlier state.`);
 		}
 		return { view, run: changes.length && !isBlocked ? run : undefined };
 	}
@@ -186,20 +244,25 @@ export function confirmReturn(/** @type {{path: string}[]} */ items, value = for
 	return confirmPlan({ title: "Return to a time", action: "Apply", field, value, plan });
 }
 
+async function readLatest({ api }) {
+	const metadata = await read(api.metadata);
+	const version = metadata?.current_version;
+	return { version, isLive: version > 0 && describeState(metadata.versions[version]) === "live" };
+}
+
 // Return each secret with what the token may do, and with its current version if the token may read that.
 async function planDeletion(items) {
 	const secrets = [];
 	for (const item of items) {
-		const names = item.path.endsWith("/") ? await walkFolder(item, DELETE_SECRETS_MAX) : [""];
+		const names = item.path.endsWith("/") ? await walkFolder(item, BATCH_SECRETS_MAX) : [""];
 		secrets.push(...names.map((name) => locate(item.mount, item.path + name)));
-		if (secrets.length > DELETE_SECRETS_MAX)
-			throw new Error(`Select at most ${pluralize(DELETE_SECRETS_MAX, "secret")}.`);
+		if (secrets.length > BATCH_SECRETS_MAX)
+			throw new Error(`Select at most ${pluralize(BATCH_SECRETS_MAX, "secret")}.`);
 	}
 	const can = await loadCapabilities(secrets.flatMap(({ api }) => [api.data, api.metadata, api.delete, api.undelete]));
 	async function inspect(secret) {
-		const metadata = secret.isVersioned && can(secret.api.metadata, "read") && (await read(secret.api.metadata));
-		const version = metadata?.current_version;
-		const isLive = !metadata || (version > 0 && describeState(metadata.versions[version]) === "live");
+		const isInspected = secret.isVersioned && can(secret.api.metadata, "read");
+		const { version, isLive } = isInspected ? await readLatest(secret) : { version: 0, isLive: true };
 		const isAllowed = can(secret.api.data, "delete");
 		return {
 			...secret,
@@ -229,19 +292,31 @@ export async function confirmDeletion(folder, /** @type {any[]} */ items) {
 		? "Applications can no longer read them. They stay in the trash, where they can be undeleted."
 		: "This mount keeps no versions.";
 	const plan = () => [PlanTable(rows.map((row) => ({ ...row, text: describeDeletion(row) }))), h("p", null, effect)];
-	let hasRun = false;
-	function run() {
-		hasRun = true;
-		// Naming the version protects one that was written after the plan.
-		return runInOrder(due, ({ api, byVersion, version }) =>
-			byVersion ? write(api.delete, { versions: [version] }) : remove(api.data),
-		);
+	const batch = createBatch();
+	const changed = [];
+	async function deleteUnchanged(row) {
+		const { version, isLive } = row.version ? await readLatest(row) : { version: 0, isLive: true };
+		if (version !== row.version || !(isLive || row === batch.failed)) changed.push(row);
+		// Naming the version protects one that is written right now.
+		else await (row.byVersion ? write(row.api.delete, { versions: [version] }) : remove(row.api.data));
 	}
 	const name = folder.isVersioned ? undefined : folder.path.split("/").at(-2);
-	const isDone = await confirmAction({ title: `Delete ${count}?`, text: plan(), action: "Delete", name, run });
-	const undo = () => runInOrder(due, ({ api, version }) => write(api.undelete, { versions: [version] }));
-	if (isDone && due.every((row) => row.canUndo))
-		offerUndo({ path: folder.path, text: `Deleted ${count}.`, effect: "Undo undeletes them.", undo });
-	else if (isDone) announce(`Deleted ${count}.`);
-	if (hasRun) reload();
+	const run = () => batch.run(due, deleteUnchanged);
+	await confirmAction({ title: `Delete ${count}?`, text: plan(), action: "Delete", name, run });
+	await batch.settle();
+	if (!batch.done.size && !batch.failed) return;
+	const deleted = [...batch.done.values()].filter((row) => !changed.includes(row));
+	const problems = [
+		changed.length > 0 &&
+			`Skipped, because someone changed it meanwhile: ${formatNames(changed.map((row) => row.name))}.`,
+		batch.failed && `The deletion stopped at ${batch.failed.name}.`,
+	];
+	reportBatch(folder, {
+		text: `Deleted ${pluralize(deleted.length, "secret")}.`,
+		problem: problems.filter(Boolean).join(" "),
+		effect: "Undo undeletes them.",
+		items: due.every((row) => row.canUndo) ? [...deleted, batch.failed].filter(Boolean) : null,
+		revert: ({ api, version }) => write(api.undelete, { versions: [version] }),
+	});
+	reload();
 }

@@ -9,8 +9,8 @@ import { Table } from "../../components/table.js";
 import { formatValue, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
-import { addValue, copyValue } from "./compare_actions.js";
-import { compareColumns, findStage, formatName, loadColumn } from "./comparison.js";
+import { addValues, copyValues } from "./compare_actions.js";
+import { compareColumns, findStage, formatName, loadColumn, reloadSecret } from "./comparison.js";
 import { describeFolderHeader, loadFolderCapabilities } from "./folder.js";
 import { buildList, buildRead, locate } from "./store.js";
 
@@ -162,14 +162,21 @@ function Cell(state, row, cell) {
 	const location = `${row.key}${row.name && ` of ${row.name}`} to ${formatName(column)}`;
 	const change = (action) =>
 		reportErrors(async () => {
-			if (!(await action({ secret, row, target: cell, sources }))) return;
-			state.loading.delete(column.name);
+			const index = row.cells.indexOf(cell);
+			const missingRows = state.result.rows.filter(
+				({ name, cells }) => name === row.name && cells[index].state === "missing",
+			);
+			if (await action({ secret, row, target: cell, sources, missingRows })) {
+				// "Equal" must not rest on values from before the dialog.
+				const known = state.result.columns.filter((other) => other === column || other.secrets.has(row.name));
+				await Promise.all(known.map((other) => reloadSecret(other, row.name)));
+			}
 			await refresh(state);
 		});
 	const copyButton =
-		canWrite && Button({ kind: "quiet", icon: "swap", label: `Copy ${location}`, onclick: change(copyValue) });
+		canWrite && Button({ kind: "quiet", icon: "swap", label: `Copy ${location}`, onclick: change(copyValues) });
 	if (cell.state === "missing") {
-		const add = { kind: "kv-missing", icon: "plus", "aria-label": `Add ${location}`, onclick: change(addValue) };
+		const add = { kind: "kv-missing", icon: "plus", "aria-label": `Add ${location}`, onclick: change(addValues) };
 		return h("div", { class: "kv-cell" }, canWrite ? Button(add, "Add") : Badge("warning", "Missing"), copyButton);
 	}
 	return h(

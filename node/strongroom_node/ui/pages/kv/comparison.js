@@ -42,6 +42,14 @@ export async function loadColumn(folder, name) {
 	return column;
 }
 
+/** Read one secret of a column again, unless the token could not read it before. */
+export async function reloadSecret(/** @type {Column} */ { entry, secrets, error }, /** @type {string} */ name) {
+	if (error || (secrets.has(name) && !secrets.get(name))) return;
+	const current = await readSecret(locate(entry.mount, entry.path + name));
+	if (current) secrets.set(name, current.data ?? {});
+	else secrets.delete(name);
+}
+
 // Equal values of a row share a `variant`, counted from 0.
 function compareKey(columns, name, key) {
 	const variants = [];

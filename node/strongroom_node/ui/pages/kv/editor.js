@@ -1,42 +1,38 @@
 // Create or edit a secret, as rows or as JSON. A change is shown as a diff before it is saved.
 
-import { read } from "../../api.js";
 import { Button, Field, focus, Notice } from "../../components/basics.js";
-import { confirmAction } from "../../components/dialog.js";
-import { SecretDiff } from "../../components/diff.js";
 import { Page, splitCrumbs, WhyDenied } from "../../components/page.js";
+import { mergeObjects } from "../../merge.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
+import { takeDraft } from "../../session.js";
+import { confirmWrite, describeConflicts, loadStored } from "./review.js";
 import { createDataState, DataEditor, restoreRow, tryReadData } from "./rows.js";
-import { buildWrite, isConflict, loadPermissions, locate, readSecret, saveSecret } from "./store.js";
+import { buildWrite, CubbyholeWarning, isConflict, loadPermissions, locate, saveSecret } from "./store.js";
 
-// Return the secret that a write would replace (undefined if the token may not read it), and its version.
-async function loadBase(secret, may) {
-	const before = may.read ? await readSecret(secret) : undefined;
-	if (may.read) return { before, cas: before ? before.metadata?.version : 0 };
-	return {
-		before,
-		cas: may.readMetadata ? ((await read(secret.api.metadata))?.current_version ?? 0) : may.update ? undefined : 0,
-	};
+async function createState(location, isFolder) {
+	const base = isFolder ? { before: null, cas: 0 } : await loadStored(location, await loadPermissions(location));
+	return { base, name: location.name, ...createDataState(base.before?.data ?? {}) };
 }
 
 export async function openEditor(page, location) {
 	const isFolder = location.path.endsWith("/");
-	const base = isFolder ? { before: null, cas: 0 } : await loadBase(location, await loadPermissions(location));
-	const isNew = base.cas === 0;
-	const state = { ...base, name: location.name, ...createDataState(base.before?.data ?? {}), isBusy: false };
+	const state = { ...(takeDraft() ?? (await createState(location, isFolder))), errors: {}, isBusy: false };
+	const isNew = state.base.cas === 0;
 	page.guard(() => state.isEdited);
+	page.draft = state;
 	const locateTarget = () =>
 		isFolder ? locate(location.mount, location.mount.path + state.name.trim().replace(/^\//, "")) : location;
 	function requests() {
 		const data = Object.fromEntries(state.rows.filter(({ key }) => key).map(({ key }) => [key, ""]));
-		return [buildWrite(locateTarget(), Object.keys(data).length ? data : { key: "" }, state.cas)];
+		return [buildWrite(locateTarget(), Object.keys(data).length ? data : { key: "" }, state.base.cas)];
 	}
 	const title = isNew ? "Create secret" : `Edit ${location.name.split("/").at(-1)}`;
 	return () =>
 		Page(
 			{ title, crumbs: splitCrumbs(location.mount.path, location.path), requests },
-			state.before === undefined &&
+			CubbyholeWarning(location.mount),
+			state.base.before === undefined &&
 				!isNew &&
 				Notice("warning", "Your token may not read this secret. Saving replaces all of its keys."),
 			h(
@@ -74,12 +70,13 @@ export async function openEditor(page, location) {
 async function submit(state, secret, isNew) {
 	const data = tryReadData(state);
 	if (secret.path.endsWith("/")) state.errors.path = "The path must end with the name of the secret, not with a slash.";
-	if (!data || state.errors.path || state.isBusy) return;
+	if (isNew && data && !Object.keys(data).length) state.errors.data = "Add at least one key.";
+	if (state.errors.data || state.errors.path || state.isBusy) return;
 	state.isBusy = true;
 	try {
 		const may = await loadPermissions(secret);
 		if (isNew) await saveSecret(secret, may, null, data, 0);
-		else if (!(await review(state, secret, may, data))) return;
+		else if (!(await review(state.base, secret, may, data))) return;
 		state.isEdited = false;
 		navigate(secret.path);
 	} catch (error) {
@@ -91,24 +88,17 @@ async function submit(state, secret, isNew) {
 	}
 }
 
-// After a conflict, the diff is against the newer data, so that saving again overwrites nothing unseen.
-function review(state, secret, may, data) {
-	async function run() {
-		try {
-			await saveSecret(secret, may, state.before, data, state.cas);
-		} catch (error) {
-			if (!isConflict(error)) throw error;
-			Object.assign(state, await loadBase(secret, may));
-			throw new Error(
-				"Not saved: the secret was changed while you edited it. The diff now shows what saving would do to the new data.",
-			);
+// `base` stays what the editor loaded, so that a conflict is shown again in every review.
+function review(base, secret, may, edited) {
+	function plan({ before, cas }) {
+		if (before === undefined) {
+			const warning = cas !== base.cas && "Someone else changed the secret in the meantime. Saving replaces that.";
+			return { data: edited, warning };
 		}
+		if (base.before?.data && !before?.data)
+			return { data: edited, warning: "Someone deleted the secret in the meantime. Saving creates it again." };
+		const { merged, conflicts } = mergeObjects(base.before?.data ?? {}, edited, before?.data ?? {});
+		return { data: merged, warning: describeConflicts(conflicts) };
 	}
-	return confirmAction({
-		title: "Review changes",
-		text: () => SecretDiff(state.before?.data ?? {}, data),
-		action: "Save",
-		kind: "primary",
-		run,
-	});
+	return confirmWrite(secret, may, { title: "Review changes", action: "Save", known: base, plan });
 }

@@ -13,9 +13,11 @@ import { describeMountHeader, listMountPaths } from "../mount_header.js";
 import { Author } from "../people/caller.js";
 import { isAvailable } from "../registry.js";
 import { SecretResults, scanSecrets } from "../search.js";
-import { openShareDialog, WRAP_PATH } from "../share/create.js";
+import { WRAP_PATH } from "../share/create.js";
 import { confirmDeletion, confirmReturn, confirmTransfer } from "./bulk.js";
-import { buildList, describeState, locate, readSecret } from "./store.js";
+import { buildList, CubbyholeWarning, describeState, locate, readSecret } from "./store.js";
+
+const OWN_PATHS = "Your token may not list all of this folder, but it can use these paths.";
 
 /** Look up the capabilities that the views of a folder need. */
 export const loadFolderCapabilities = ({ api, mount }) =>
@@ -77,8 +79,9 @@ export async function openFolder({ mount, signal }, folder) {
 	return () =>
 		Page(
 			{ ...header, actions: [header.actions, Create("primary")], requests: () => [buildList(folder)] },
+			CubbyholeWarning(mount),
 			h("div", { class: "stack kv-folder" }, names()),
-			selection?.size > 0 && SelectionBar(folder, selection, actions),
+			selection?.size > 0 && SelectionBar(selection, (name) => locate(mount, folder.path + name), actions),
 		);
 }
 
@@ -106,8 +109,9 @@ function listActions(folder, can) {
 	].filter(Boolean);
 }
 
-function SelectionBar(folder, selection, actions) {
-	const items = [...selection].sort().map((name) => locate(folder.mount, folder.path + name));
+/** Draw the `actions` for the keys in `selection`. Each receives the items that `findItem` returns for them. */
+export function SelectionBar(selection, findItem, actions) {
+	const items = [...selection].sort().map(findItem);
 	return h(
 		"div",
 		{ class: "kv-selection", role: "group", "aria-label": "Selection" },
@@ -164,7 +168,7 @@ function createColumns(folder, can, signal) {
 		const secret = locate(folder.mount, folder.path + name);
 		const data = (await readSecret(secret))?.data;
 		if (!data) throw new Error(`${name} was deleted in the meantime.`);
-		await openShareDialog(name, data, secret);
+		await (await import("./secret.js")).shareSecret(secret, data);
 	}
 	function Actions(name) {
 		const { canRead, state } = details.get(name) ?? {};
@@ -214,5 +218,9 @@ async function openUnlistable(folder, signal) {
 					scan.view(SecretResults),
 					GrantedPaths(paths),
 				]
-			: [GrantedPaths(paths), scan.isBusy ? Placeholder() : Denied()];
+			: [
+					paths.length > 0 && Notice("info", OWN_PATHS),
+					GrantedPaths(paths),
+					scan.isBusy ? Placeholder() : !paths.length && Denied(),
+				];
 }

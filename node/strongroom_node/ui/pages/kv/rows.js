@@ -18,7 +18,25 @@ import { parseSecret } from "./formats/index.js";
 const RANDOM_BYTES = 24; // 32 characters of base64
 const NAMES_SHOWN_MAX = 12;
 
-const createRow = ([key, value] = ["", ""]) => ({ key, original: value, text: formatValue(value) });
+function createRow([key, value] = ["", ""]) {
+	const text = formatValue(value);
+	return { key, originalKey: key, original: value, text, lineEndings: text.match(/\r\n?|\n/g) ?? [] };
+}
+
+// A textarea turns every line ending into LF.
+function restoreLineEndings(text, endings) {
+	let index = 0;
+	return text.replaceAll("\n", () => endings[index++] ?? endings.at(-1) ?? "\n");
+}
+
+// A value that is replaced as a whole keeps nothing of the old one.
+function forgetReplacedEndings(row, { selectionStart, selectionEnd, value }) {
+	if (selectionEnd - selectionStart === value.length) row.lineEndings = [];
+}
+
+// Space around a typed key is invisible, and never meant. A stored key stays as it is.
+const readKey = ({ key, originalKey }) => (key === originalKey ? key : key.trim());
+
 const createRows = (data) => (Object.keys(data).length ? Object.entries(data).map(createRow) : [createRow()]);
 
 /** Return the part of the editor's state that this module changes. */
@@ -45,12 +63,12 @@ export function readValue({ key, original, text }) {
 
 function readData({ json, rows }) {
 	if (json !== null) return parseObject(json);
-	const filled = rows.filter(({ key, text }) => key || text);
-	const keys = filled.map(({ key }) => key);
+	const filled = rows.filter((row) => readKey(row) || row.text);
+	const keys = filled.map(readKey);
 	if (keys.includes("")) throw new Error("Every value needs a key.");
 	const repeated = keys.find((key, index) => keys.indexOf(key) !== index);
 	if (repeated) throw new Error(`The key “${repeated}” appears twice.`);
-	return Object.fromEntries(filled.map((row) => [row.key, readValue(row)]));
+	return Object.fromEntries(filled.map((row) => [readKey(row), readValue(row)]));
 }
 
 /** Return the entered data, or null after recording what is wrong with it. */
@@ -227,7 +245,8 @@ function Row(state, row, number) {
 			"aria-label": `Value ${number}`,
 			placeholder: "Value",
 			value: row.text,
-			oninput: (event) => (row.text = event.target.value),
+			onbeforeinput: (event) => forgetReplacedEndings(row, event.target),
+			oninput: (event) => (row.text = restoreLineEndings(event.target.value, row.lineEndings)),
 		}),
 		h(
 			"div",

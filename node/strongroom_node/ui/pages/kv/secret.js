@@ -1,10 +1,9 @@
 // One version of a secret, with its values masked.
 
-import { read } from "../../api.js";
+import { loadCapabilities, read } from "../../api.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
-import { SecretDiff } from "../../components/diff.js";
-import { Empty, Failure, openCopyAs, Page, splitCrumbs, Time } from "../../components/page.js";
+import { Empty, Failure, openCopyAs, Page, Placeholder, splitCrumbs, Time } from "../../components/page.js";
 import { isRevealed, SecretValue, toggleRevealed } from "../../components/secret_value.js";
 import { copyText, reportErrors } from "../../components/status.js";
 import { Properties } from "../../components/table.js";
@@ -14,6 +13,7 @@ import { currentNamespace, link, navigate, reload } from "../../router.js";
 import { listSecretTabs } from "../registry.js";
 import { openShareDialog } from "../share/create.js";
 import { openDownload } from "./download.js";
+import { confirmWrite } from "./review.js";
 import { buildSnippets } from "./snippets.js";
 import {
 	buildDelete,
@@ -24,7 +24,6 @@ import {
 	describeState,
 	loadPermissions,
 	readSecret,
-	saveSecret,
 	undeleteVersion,
 } from "./store.js";
 
@@ -48,8 +47,21 @@ export function describeHeader(secret, may, current) {
 	};
 }
 
+async function isOwnFolder({ api }) {
+	const can = await loadCapabilities([`${api.metadata}/`, `${api.data}/new`]);
+	return can(`${api.metadata}/`, "list") || can(`${api.data}/new`, "read");
+}
+
+// Replacing the address keeps the Back button working.
+function openAsFolder({ path }) {
+	location.replace(link(`${path}/`));
+	return Placeholder;
+}
+
 export async function openSecret({ query }, secret) {
 	const may = await loadPermissions(secret);
+	if (!may.read && !may.readMetadata && !may.create && !may.update && (await isOwnFolder(secret)))
+		return openAsFolder(secret);
 	const [shown, metadata] = await Promise.all([
 		may.read ? readSecret(secret, query.version) : undefined,
 		may.readMetadata && (query.version || !may.read) ? read(secret.api.metadata) : null,
@@ -64,10 +76,9 @@ export async function openSecret({ query }, secret) {
 		isLatest && shown?.data
 			? buildSnippets({ secret, data: shown.data, origin: location.origin, namespace: currentNamespace() })
 			: [];
+	const share = () => shareSecret(secret, shown.data, isLatest ? undefined : version);
 	const actions = [
-		shown?.data &&
-			may.share &&
-			Button({ icon: "link", onclick: reportErrors(() => openShareDialog(name, shown.data, secret)) }, "Share"),
+		shown?.data && may.share && Button({ icon: "link", onclick: reportErrors(share) }, "Share"),
 		canDelete &&
 			Button(
 				{ kind: "danger", icon: "trash", onclick: reportErrors(() => requestDeletion(secret, may, version)) },
@@ -102,6 +113,16 @@ export async function openSecret({ query }, secret) {
 		return shown.data ? Values(name, shown, snippets) : Removed(secret, may, shown.metadata);
 	}
 	return () => Page({ ...describeHeader(secret, may), badge, actions, requests }, Content());
+}
+
+/** Let the user share keys of `data`. The link gets the values that `version`, or the latest one, has by then. */
+export function shareSecret(secret, data, version = undefined) {
+	async function readValues() {
+		const current = await readSecret(secret, version);
+		if (!current?.data) throw new Error(`${secret.name} was deleted in the meantime.`);
+		return current.data;
+	}
+	return openShareDialog(secret, Object.keys(data), readValues);
 }
 
 function Toolbar(name, data, snippets) {
@@ -176,14 +197,13 @@ async function requestDeletion(secret, may, version) {
 
 /** Show what restoring a version would change, then write its data as a new version. */
 export async function confirmRestore(secret, may, version) {
-	const [old, current] = await Promise.all([readSecret(secret, version), readSecret(secret)]);
+	const old = await readSecret(secret, version);
 	if (!old?.data) throw new Error(`Version ${version} is no longer readable.`);
-	const cas = current.metadata.version;
-	const text = () => [
-		h("p", null, `The data of version ${version} becomes version ${cas + 1}.`),
-		SecretDiff(current.data ?? {}, old.data),
-	];
-	const run = () => saveSecret(secret, may, current, old.data, cas);
-	if (await confirmAction({ title: `Restore version ${version}?`, text, action: "Restore", kind: "primary", run }))
+	const plan = ({ before }) => ({
+		data: old.data,
+		warning: !before?.data && "The latest version is deleted. Restoring makes the secret readable again.",
+	});
+	const Input = ({ cas }) => h("p", null, `The data of version ${version} becomes version ${cas + 1}.`);
+	if (await confirmWrite(secret, may, { title: `Restore version ${version}?`, action: "Restore", plan, Input }))
 		navigate(secret.path);
 }

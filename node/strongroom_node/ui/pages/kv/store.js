@@ -2,6 +2,7 @@
 
 import { list, loadCapabilities, remove, send, write } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
+import { Notice } from "../../components/basics.js";
 import { announce, offerUndo } from "../../components/status.js";
 import { pluralize } from "../../format.js";
 import { navigate } from "../../router.js";
@@ -18,6 +19,13 @@ export function locate(mount, path) {
 	const paths = sections.map((section) => [section, isVersioned ? `${mount.path}${section}/${name}` : path]);
 	return { mount, path, name, isVersioned, folder: path.replace(/[^/]*$/, ""), api: Object.fromEntries(paths) };
 }
+
+export const CubbyholeWarning = ({ type }) =>
+	type === "cubbyhole" &&
+	Notice(
+		"warning",
+		"The cubbyhole belongs to your current token. Its secrets are erased when you log out or the token expires.",
+	);
 
 /** Return which operations the token may perform on a secret. */
 export async function loadPermissions({ api, isVersioned, mount }) {
@@ -54,12 +62,13 @@ export async function walkFolder(folder, /** @type {number} */ limit) {
 }
 
 /** Return `{data, metadata}` of a version, or null. `data` is null if the version is deleted or destroyed. */
-export async function readSecret(secret, version) {
+export async function readSecret(secret, version, { isPreview = false } = {}) {
 	const body = await send({
 		method: "GET",
 		path: secret.api.data,
 		query: secret.isVersioned && { version },
 		isExact: true,
+		isPreview,
 	});
 	return body && (secret.isVersioned ? body.data : { data: body.data });
 }
@@ -112,8 +121,9 @@ export function buildWrite(secret, data, cas) {
 export const isConflict = (error) => /check-and-set|in the meantime|already exists/.test(error.message);
 
 async function requireVersion(secret, version) {
-	const current = (await readSecret(secret))?.metadata.version;
-	if (current !== version) throw new Error(`${secret.name} was changed in the meantime.`);
+	const current = await readSecret(secret);
+	if (!current?.data) throw new Error(`${secret.name} was deleted in the meantime.`);
+	if (current.metadata.version !== version) throw new Error(`${secret.name} was changed in the meantime.`);
 }
 
 /** Write `data` in place of `before`, which is the result of `readSecret` or undefined if unknown, and offer to undo it. */
@@ -123,10 +133,8 @@ export async function saveSecret(secret, may, before, data, cas) {
 	const { version } = (await send(buildWrite(secret, data, cas))).data;
 	const text = `Saved version ${version} of ${secret.name}.`;
 	if (before?.data) {
-		const undo = () =>
-			send(buildWrite(secret, before.data, version)).catch((error) => {
-				throw isConflict(error) ? new Error(`${secret.name} was changed in the meantime.`) : error;
-			});
+		// Check-and-set alone would revive a secret that was deleted since.
+		const undo = () => requireVersion(secret, version).then(() => send(buildWrite(secret, before.data, version)));
 		offerUndo({
 			path: secret.path,
 			text,

@@ -1,16 +1,19 @@
 // What was deleted below a folder: secrets whose latest version is deleted, and secrets removed with their history.
 
-import { loadCapabilities, OWN_WARNINGS, read, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, read, remove, write } from "../../api.js";
 import { Button, Field, Icon, Muted, Notice } from "../../components/basics.js";
+import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
-import { reportErrors } from "../../components/status.js";
+import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
+import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link, reload } from "../../router.js";
 import { Author } from "../people/caller.js";
+import { createBatch, reportBatch } from "./batch.js";
 import { confirmReturn, describeChange, formatLocalTime } from "./bulk.js";
-import { describeFolderHeader, loadFolderCapabilities } from "./folder.js";
+import { describeFolderHeader, loadFolderCapabilities, SelectionBar } from "./folder.js";
 import { describeState, loadPermissions, locate, undeleteVersion } from "./store.js";
 
 const SEARCH_RESULTS_MAX = 1000; // the server's limit
@@ -18,17 +21,42 @@ const DEFAULT_AGE_MS = 3_600_000;
 
 async function describeDeleted(folder, results, signal) {
 	const secrets = results.map((row) => ({ ...locate(folder.mount, row.path), version: row.version }));
-	const can = await loadCapabilities(secrets.flatMap(({ api }) => [api.metadata, api.undelete]));
+	const can = await loadCapabilities(secrets.flatMap(({ api }) => [api.metadata, api.undelete, api.delete]));
 	return Promise.all(
 		secrets.map(async (secret) => {
 			const metadata = can(secret.api.metadata, "read") && (await read(secret.api.metadata, {}, signal));
 			const details = metadata?.versions?.[secret.version] ?? {};
-			return { ...secret, details, canUndelete: can(secret.api.undelete, "update") };
+			const canUndelete = can(secret.api.undelete, "update") && describeState(details) !== "destroyed";
+			return { ...secret, details, canUndelete, canDelete: can(secret.api.delete, "update") };
 		}),
 	);
 }
 
-function DeletedSecrets(folder, rows) {
+async function undeleteAll(folder, rows) {
+	const batch = createBatch();
+	const problem = await batch
+		.run(rows, ({ api, version }) => write(api.undelete, { versions: [version] }))
+		.catch((error) => error.message);
+	reportBatch(folder, {
+		text: `Undeleted ${pluralize(batch.done.size, "secret")}.`,
+		problem,
+		effect: "Undo deletes them again.",
+		items: rows.every((row) => row.canDelete) ? [...batch.done.values()] : null,
+		revert: ({ api, version }) => write(api.delete, { versions: [version] }),
+	});
+	reload();
+}
+
+// A table whose checked rows get one action.
+function SelectableTable(folder, options, action) {
+	const { rows, selection } = options;
+	return [
+		Table({ ...options, key: (row) => row.path, nameOf: (row) => row.path.slice(folder.path.length) }),
+		selection.size > 0 && SelectionBar(selection, (path) => rows.find((row) => row.path === path), [action]),
+	];
+}
+
+function DeletedSecrets(folder, rows, selection) {
 	const undelete = async (row) => undeleteVersion(row, await loadPermissions(row), row.version).then(reload);
 	const Action = (row) =>
 		describeState(row.details) === "destroyed"
@@ -58,40 +86,63 @@ function DeletedSecrets(folder, rows) {
 		{ title: "By", class: "kv-detail", cell: ({ details }) => Author(details.deleted_by) },
 		{ title: "Actions", class: "end", cell: Action },
 	];
-	return Table({ label: "Deleted secrets", columns, rows, key: (row) => row.path });
+	return SelectableTable(
+		folder,
+		{ label: "Deleted secrets", columns, rows, selection, isSelectable: (row) => row.canUndelete },
+		{ text: "Undelete", icon: "undo", run: (items) => undeleteAll(folder, items) },
+	);
+}
+
+async function confirmErasure(path) {
+	const isErased = await confirmAction({
+		title: `Erase ${path}?`,
+		text: "Every secret that was deleted at this path is erased from the trash. Backups still contain it.",
+		action: "Erase",
+		name: path.split("/").at(-1),
+		run: () => remove(`sys/trash/secrets/${path}`),
+	});
+	if (isErased) announce(`Erased ${path} permanently.`);
+	return isErased;
+}
+
+function listRemovedColumns(folder, restore, erase) {
+	const Action = (row, text, kind, run) =>
+		Button({ kind, "aria-label": `${text} ${row.path}`, onclick: reportErrors(run) }, text);
+	const Actions = (row) =>
+		h(
+			"div",
+			{ class: "actions" },
+			Action(row, "Restore", "quiet", () => restore([row])),
+			row.canErase && Action(row, "Erase", "quiet danger", () => erase(row)),
+		);
+	return [
+		{ title: "Secret", cell: (row) => h("code", null, row.path.slice(folder.path.length)) },
+		{ title: "Restoring would", cell: describeChange },
+		{ title: "Actions", class: "end", cell: Actions },
+	];
 }
 
 // No path lists the removed secrets, but the plan of an undo names those that existed at its time.
 function createRemovedSecrets(folder) {
 	const state = { time: formatLocalTime(Date.now() - DEFAULT_AGE_MS), rows: null, notes: [] };
+	const selection = new Set();
 	async function find() {
+		selection.clear();
 		const { time } = state;
 		const body = { path: folder.path, to: new Date(time).toISOString(), dry_run: true };
 		const { data, warnings } = await write("sys/undo", body, null, OWN_WARNINGS).catch((error) => ({
 			data: { changes: [] },
 			warnings: [error.message],
 		}));
-		if (time === state.time)
-			Object.assign(state, {
-				rows: data.changes.filter((row) => row.restored_from === "trash"),
-				notes: warnings ?? [],
-			});
+		const rows = data.changes.filter((row) => row.restored_from === "trash");
+		const secrets = rows.map((row) => ({ ...row, api: locate(folder.mount, row.path).api }));
+		const can = await loadCapabilities(secrets.flatMap(({ api }) => [api.destroy, api.metadata]));
+		for (const row of secrets) row.canErase = can(row.api.destroy, "update") && can(row.api.metadata, "delete");
+		if (time === state.time) Object.assign(state, { rows: secrets, notes: warnings ?? [] });
 	}
-	const Restore = (row) =>
-		Button(
-			{
-				kind: "quiet",
-				icon: "undo",
-				"aria-label": `Restore ${row.path}`,
-				onclick: () => confirmReturn([row], state.time),
-			},
-			"Restore",
-		);
-	const columns = [
-		{ title: "Secret", cell: (row) => h("code", null, row.path.slice(folder.path.length)) },
-		{ title: "Restoring would", cell: describeChange },
-		{ title: "Actions", class: "end", cell: Restore },
-	];
+	const restore = (rows) => confirmReturn(rows, state.time);
+	const erase = async ({ path }) => (await confirmErasure(path)) && find();
+	const columns = listRemovedColumns(folder, restore, erase);
 	const oninput = (event) => Object.assign(state, { time: event.target.value, rows: null, notes: [] });
 	return () =>
 		Section(
@@ -103,7 +154,7 @@ function createRemovedSecrets(folder) {
 			),
 			h(
 				"form",
-				{ class: "inline", onsubmit: find },
+				{ class: "inline", onsubmit: reportErrors(find) },
 				Field({
 					id: "trash-time",
 					label: "Existed at",
@@ -115,7 +166,12 @@ function createRemovedSecrets(folder) {
 				}),
 				Button({ type: "submit" }, "Find"),
 			),
-			state.rows?.length > 0 && Table({ label: "Removed secrets", columns, rows: state.rows }),
+			state.rows?.length > 0 &&
+				SelectableTable(
+					folder,
+					{ label: "Removed secrets", columns, rows: state.rows, selection },
+					{ text: "Restore", icon: "undo", run: restore },
+				),
 			state.rows?.length === 0 && h("p", null, "No secret of that time can be restored."),
 			state.notes.map((note) => Notice("info", note)),
 		);
@@ -138,11 +194,12 @@ export async function openTrash({ signal }, folder) {
 			title: "No deleted secrets",
 			text: "A secret appears here when its latest version is deleted.",
 		});
+	const selection = new Set();
 	const requests = () => [{ label: "Search", method: "POST", path: "sys/search", body: { path: folder.path } }];
 	return () =>
 		Page(
 			{ ...describeFolderHeader(folder, can, "trash"), requests },
-			scan.view((rows) => DeletedSecrets(folder, rows), Nothing),
+			scan.view((rows) => DeletedSecrets(folder, rows, selection), Nothing),
 			removed?.(),
 		);
 }

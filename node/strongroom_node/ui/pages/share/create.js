@@ -16,13 +16,15 @@ const TTLS = { "10m": "10 minutes", "1h": "1 hour", "24h": "1 day", "168h": "7 d
 const SUMMARY =
 	"The link works once, and needs no login. It has a copy of the values, so later changes do not affect it.";
 
-const UNRECORDED =
-	"The server did not accept the secret as this link's source. The secret's audit view will not show the link, and you cannot withdraw it.";
+const UNAUDITED =
+	"The server did not accept the secret as this link's source, so its audit view will not show the link.";
+const UNRECORDED = "The server has not recorded this link, so you cannot withdraw it.";
 
 /** `source` is the API path of the shared secret, if there is one. */
 const createState = (source = "") => ({
 	source,
 	accessor: "",
+	warnings: [],
 	ttl: "1h",
 	url: "",
 	expiresAt: 0,
@@ -41,23 +43,27 @@ const buildWrap = (body, ttl) => ({
 	cli: ["write", `-wrap-ttl=${ttl}`, WRAP_PATH],
 });
 
-/** Wrap `data`. The server records the source, except for a secret whose read needs approval or MFA. */
+// The previous release requires a path.
+const tryShare = (body) =>
+	send({ method: "POST", path: SHARE_PATH, body }).catch((error) => {
+		if (![403, 404, 405].includes(error.status) && !/path and data are required/.test(error.message)) throw error;
+	});
+
+/** Wrap `data`. The server records the link, and its source unless reading that needs approval or MFA. */
 async function wrap(state, data) {
-	const body = { path: state.source, data, ttl: state.ttl };
-	const shared =
-		state.source &&
-		(await send({ method: "POST", path: SHARE_PATH, body }).catch((error) => {
-			if (![403, 404, 405].includes(error.status)) throw error;
-		}));
-	state.accessor = shared ? shared.wrap_info.accessor : "";
-	return (shared || (await send(buildWrap(data, state.ttl)))).wrap_info;
+	const body = { data, ttl: state.ttl };
+	const audited = state.source && (await tryShare({ ...body, path: state.source }));
+	const shared = audited || (await tryShare(body));
+	state.accessor = shared?.wrap_info.accessor ?? "";
+	state.warnings = [state.source && !audited && UNAUDITED, !shared && UNRECORDED].filter(Boolean);
+	return (shared ?? (await send(buildWrap(data, state.ttl)))).wrap_info;
 }
 
-async function createLink(state, data) {
+async function createLink(state, readData) {
 	if (state.isBusy) return;
 	Object.assign(state, { isBusy: true, error: null });
 	try {
-		if (!Object.keys(data).length) throw new Error("Choose at least one key.");
+		const data = await readData();
 		const wrapped = await wrap(state, data);
 		state.url = `${location.origin}/ui/vault/share${link("", { token: wrapped.token })}`;
 		state.expiresAt = Date.now() + wrapped.ttl * 1000;
@@ -71,7 +77,7 @@ async function createLink(state, data) {
 const ShareForm = (state, readData, ...fields) =>
 	h(
 		"form",
-		{ onsubmit: () => createLink(state, readData()) },
+		{ onsubmit: () => createLink(state, readData) },
 		fields,
 		Field(
 			{
@@ -91,7 +97,7 @@ const ShareForm = (state, readData, ...fields) =>
 		),
 	);
 
-const ShareLink = (state, action) =>
+const ShareLink = (state, action, afterWithdrawal) =>
 	h(
 		"div",
 		{ class: "stack tight" },
@@ -102,30 +108,40 @@ const ShareLink = (state, action) =>
 			Time(state.expiresAt),
 			".",
 		),
-		state.source && !state.accessor && Notice("warning", UNRECORDED),
+		state.warnings.length > 0 && Notice("warning", state.warnings.join(" ")),
 		h("div", { class: "card" }, SecretValue("link", state.url, state)),
 		h(
 			"p",
 			{ class: "muted" },
 			"It is shown only now. If the recipient finds it already used, treat the values as leaked.",
 		),
-		h("div", { class: "actions" }, action),
+		h(
+			"div",
+			{ class: "actions" },
+			action,
+			state.accessor &&
+				Button({ onclick: reportErrors(() => withdrawLink(state.accessor).then(afterWithdrawal)) }, "Withdraw"),
+		),
 	);
 
 /**
  * Let the user share some or all keys of a secret.
- * @param {string} name
- * @param {Record<string, unknown>} data
- * @param {{mount: {type: string}, api: {data?: string}}} secret
+ * @param {{name: string, mount: {type: string}, api: {data?: string}}} secret
+ * @param {string[]} keys
+ * @param {() => Promise<Record<string, unknown>>} readValues
  */
-export async function openShareDialog(name, data, { mount, api }) {
+export async function openShareDialog({ name, mount, api }, keys, readValues) {
 	const state = createState(mount.type === "cubbyhole" ? "" : api.data); // a cubbyhole has no audit view
 	const OpenLinks = state.source ? await loadOpenLinks(state.source) : () => null;
-	const keys = Object.keys(data);
 	const chosen = new Set(keys);
-	// As text, a number such as 1.10 arrives unchanged.
-	const readData = () =>
-		Object.fromEntries(keys.filter((key) => chosen.has(key)).map((key) => [key, formatValue(data[key])]));
+	async function readData() {
+		if (!chosen.size) throw new Error("Choose at least one key.");
+		const data = await readValues();
+		const removed = [...chosen].find((key) => !Object.hasOwn(data, key));
+		if (removed) throw new Error(`The key “${removed}” was removed in the meantime.`);
+		// As text, a number such as 1.10 arrives unchanged.
+		return Object.fromEntries(keys.filter((key) => chosen.has(key)).map((key) => [key, formatValue(data[key])]));
+	}
 	const Choice = (key) =>
 		h(
 			"label",
@@ -140,13 +156,9 @@ export async function openShareDialog(name, data, { mount, api }) {
 			h("strong", null, "Keys"),
 			h("div", null, keys.map(Choice)),
 		);
-	return openDialog(`Share ${name}`, (close) =>
+	return openDialog(`Share ${name.split("/").at(-1)}`, (close) =>
 		state.url
-			? ShareLink(state, [
-					Button({ oncreate: (button) => button.focus(), onclick: () => close() }, "Done"),
-					state.accessor &&
-						Button({ onclick: reportErrors(() => withdrawLink(state.accessor).then(close)) }, "Withdraw"),
-				])
+			? ShareLink(state, Button({ oncreate: (button) => button.focus(), onclick: () => close() }, "Done"), close)
 			: h(
 					"div",
 					{ class: "stack" },
@@ -156,9 +168,10 @@ export async function openShareDialog(name, data, { mount, api }) {
 	);
 }
 
-/** Open the page that shares a value which is not stored in a mount. */
-export default function openShare() {
+/** Open the page that shares a value which is not stored in a mount, and lists all of the user's open links. */
+export default async function openShare() {
 	const state = createState();
+	const OpenLinks = await loadOpenLinks();
 	let value = "";
 	const oninput = (event) => (value = event.target.value);
 	return () =>
@@ -169,7 +182,7 @@ export default function openShare() {
 				requests: () => [buildWrap({ value }, state.ttl)],
 			},
 			state.url
-				? ShareLink(state, Button({ onclick: reload }, "Share another value"))
+				? ShareLink(state, Button({ onclick: reload }, "Share another value"), reload)
 				: ShareForm(
 						state,
 						() => ({ value }),
@@ -183,5 +196,6 @@ export default function openShare() {
 							oninput,
 						}),
 					),
+			!state.url && OpenLinks(),
 		);
 }

@@ -2,22 +2,23 @@
 
 import { PREVIEW, read, write } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
-import { Button } from "../../components/basics.js";
-import { Time } from "../../components/page.js";
+import { Button, Muted } from "../../components/basics.js";
+import { Section, Time } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { formatTime } from "../../format.js";
+import { h } from "../../render.js";
 
 export const SHARE_PATH = "sys/wrapping/share";
 
-/** Return the user's open links to the secret at an API path; none if the server rejects the request. */
+/** Return the user's open links, all or those to the secret at an API `path`; none if the server rejects the request. */
 async function listOpenLinks(path) {
 	if (!hasEndpoint(SHARE_PATH)) return [];
 	const data = await read(SHARE_PATH, null, null, PREVIEW).catch((error) => {
 		if (error.status >= 400 && error.status < 500) return null;
 		throw error;
 	});
-	return data?.shares.filter((share) => share.path === path) ?? [];
+	return data?.shares.filter((share) => !path || share.path === path) ?? [];
 }
 
 /** Revoke one of the user's open links. */
@@ -26,8 +27,8 @@ export async function withdrawLink(accessor) {
 	announce("Withdrew the link.");
 }
 
-/** Load the user's open links to a secret, and return a view that draws nothing if there is none. */
-export async function loadOpenLinks(path, onchange = () => {}) {
+/** Load the user's open links, all or those to one secret, and return a view that draws nothing if there is none. */
+export async function loadOpenLinks(path = "", onchange = () => {}) {
 	let rows = await listOpenLinks(path);
 	const withdraw = ({ accessor }) =>
 		reportErrors(() =>
@@ -37,11 +38,14 @@ export async function loadOpenLinks(path, onchange = () => {}) {
 			}),
 		);
 	const columns = [
-		{ title: "Your open link from", cell: (row) => formatTime(row.shared_at) },
+		{ title: "Created", cell: (row) => formatTime(row.shared_at) },
+		!path && { title: "Secret", cell: (row) => (row.path ? h("code", null, row.path) : Muted("None recorded")) },
 		{ title: "Expires", cell: (row) => Time(row.expire_time) },
 		{ title: "Actions", class: "end", cell: (row) => Button({ onclick: withdraw(row) }, "Withdraw") },
 	];
-	return () => rows.length > 0 && Table({ label: "Your open links", columns, rows, key: (row) => row.accessor });
+	const title = "Your open links";
+	return () =>
+		rows.length > 0 && Section({ title }, Table({ label: title, columns, rows, key: (row) => row.accessor }));
 }
 
 const OUTCOMES = { "open-share": "opened", "rewrap-share": "rewrapped", "withdraw-share": "withdrawn" };

@@ -27,8 +27,7 @@ async function lookUp(token) {
 function describeError({ status, message }) {
 	if (status !== 400 && status !== 403) return { error: message };
 	return {
-		problem:
-			"This link has expired or was already opened. If you did not open it, tell the sender: someone else may have.",
+		problem: "This link has expired, was withdrawn, or was already opened. If you did not open it, tell the sender.",
 	};
 }
 
