@@ -34,9 +34,9 @@ def test_a_reload_keeps_the_page_the_login_and_the_theme(open_user, job_api):
     for label, text in {"Username": "ann", "Password": "ann-pw", "Mount path": mount}.items():
         user.type(label, text)
     user.click("Log in")
-    user.click("cubbyhole")
+    user.click("Share a value")
     user.page.get_by_role("banner").get_by_role("button", name="ann").click()
     user.choose("Theme", "Dark")
     user.page.reload()
-    user.tab.expect_title("cubbyhole")
+    user.tab.expect_title("Share a value")
     assert user.page.evaluate("getComputedStyle(document.documentElement).colorScheme") == "dark"

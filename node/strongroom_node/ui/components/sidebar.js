@@ -16,8 +16,9 @@ let isExpanded = false;
 function selectMounts() {
 	const engines = catalog.mounts.filter((mount) => !mount.isAuth && !["system", "identity"].includes(mount.type));
 	const preferred = listPinnedMounts().map(findMount);
-	const rank = ({ type }) => ({ kv: 0, cubbyhole: 2 })[type] ?? 1;
-	const selected = [...new Set([...preferred, ...engines.toSorted((a, b) => rank(a) - rank(b))])]
+	const rank = ({ type }) => (type === "kv" ? 0 : 1);
+	const durable = engines.filter(({ type }) => type !== "cubbyhole"); // a logout erases the cubbyhole
+	const selected = [...new Set([...preferred, ...durable.toSorted((a, b) => rank(a) - rank(b))])]
 		.filter((mount) => engines.includes(mount))
 		.slice(0, MOUNTS_MAX);
 	return engines

@@ -52,7 +52,7 @@ function listSteps(can, signal) {
 			title: "Store a secret",
 			text: store ? `Type its keys, or import a .env file, in ${store.path}` : "Start by enabling a key/value engine.",
 			icon: "key",
-			href: store ? link(store.path, { view: "edit" }) : link("sys/mounts", { type: "kv" }),
+			href: store ? link(store.path, { view: "edit" }) : link("sys/mounts", { type: "kv-v2" }),
 			isOpen: can(MOUNT, "update") && areEmpty(listSecretPaths(), can, signal),
 		},
 		{

@@ -20,7 +20,7 @@ import { Tasks } from "./tasks.js";
 const RECENT_MAX = 6;
 
 function Mounts(kind, can) {
-	const mounts = listMounts(kind);
+	const mounts = listMounts(kind).filter(({ type }) => type !== "cubbyhole"); // a logout erases the cubbyhole
 	const actions = EnableButton(kind, can, "quiet");
 	// Every token may use auth/token/, so on its own it is not worth a panel.
 	if (kind.isAuth && !actions && mounts.every((mount) => mount.type === "token")) return null;
