@@ -1,15 +1,12 @@
 # Everything that a developer or CI runs. `make help` prints the comments that follow two hash signs.
-# Each target sets up what it needs. The only prerequisites are Python 3.11 and make.
+# Each target sets up what it needs. The only prerequisites are Python 3.15 and make.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-# The first Python that is recent enough and has venv. The system's comes first: distributions build it with profile-guided
-# optimization, and without that a node needs a sixth more CPU time.
-PYTHON ?= $(shell for one in /usr/bin/python3.11 /usr/bin/python3 python3.11 python3; do \
-  $$one -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && command -v $$one && break; done)
+PYTHON ?= $(shell command -v python3.15 || command -v python3)
 VENV := .venv
 BIN := $(VENV)/bin
 RUNS := $(VENV)/.runs
@@ -51,9 +48,9 @@ INSTALL := $(BIN)/python -m pip install --require-hashes --no-build-isolation -r
 SHOW := awk '/^Collecting/ {printf " %s", $$2; fflush()} /^Installing/ {printf "\n  installing"; fflush()} END {print ""}'
 
 $(RUNS): requirements/build.lock requirements/run.lock pyproject.toml
-	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed (set PYTHON=/path/to/python)" >&2; exit 1; }
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
-	  || { echo "$(PYTHON) is older than Python 3.11 (set PYTHON=/path/to/python)" >&2; exit 1; }
+	@test -n "$(PYTHON)" || { echo "Python 3.15 or newer is needed (set PYTHON=/path/to/python)" >&2; exit 1; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' \
+	  || { echo "$(PYTHON) is older than Python 3.15 (set PYTHON=/path/to/python)" >&2; exit 1; }
 	@echo "Preparing $(VENV) from the locked requirements (once); this lists each package"
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@printf '  to build:'; $(INSTALL) requirements/build.lock | $(SHOW)
@@ -74,7 +71,7 @@ $(OPENBAO_READY): $(RUNS) requirements/openbao.lock
 install: $(READY) ## Create the environment in .venv (other targets do this when needed)
 
 $(UV):
-	@$(PYTHON) -m venv .cache/uv && .cache/uv/bin/pip install --quiet 'uv>=0.13.8'
+	@$(PYTHON) -m venv .cache/uv && .cache/uv/bin/pip install --quiet 'uv>=0.14.1'
 
 .PHONY: lock
 lock: $(READY) $(UV) ## Regenerate uv.lock and requirements/ from pyproject.toml
@@ -200,7 +197,7 @@ promises: $(READY) ## Check the latest release's interfaces and every release's 
 
 .PHONY: package
 package: ## Build a .deb and a tarball with their own Python in dist (needs micromamba); `make release` adds the wheels
-	@$(or $(PYTHON),python3) -m packager $(ARGS)
+	@$(PYTHON) -m packager $(ARGS)
 
 # VERSION=x.y.z declares and records a new release.
 .PHONY: release
