@@ -38,7 +38,7 @@ def _run_git(project: Path, *arguments: str) -> str:
         return ""
     try:
         return subprocess.check_output(["git", *arguments], cwd=project, text=True)  # noqa: S603, S607 -- fixed arguments
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ""
 
 

@@ -45,7 +45,7 @@ class Balancer:
         task.add_done_callback(self._tasks.discard)
         try:
             await self._proxy(reader, writer)
-        except (OSError, asyncio.CancelledError):  # `stop` cancels; asyncio's own callback cannot take a cancelled task
+        except OSError, asyncio.CancelledError:  # `stop` cancels; asyncio's own callback cannot take a cancelled task
             writer.transport.abort()
 
     async def _proxy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -85,7 +85,7 @@ class Node:
         try:
             connection.request("HEAD", "/v1/sys/health")
             return connection.getresponse().status
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return None
         finally:
             connection.close()
@@ -100,7 +100,7 @@ class Nodes:
         self.balancer_address = ""
 
     @classmethod
-    def create(cls, run: Path, stanzas: str = "", database: str = "") -> "Nodes":
+    def create(cls, run: Path, stanzas: str = "", database: str = "") -> Nodes:
         """Create the directories and files of a new cluster, and delete any earlier ones.
 
         `stanzas` are added to each configuration, with the node's directory for NODE_DIRECTORY. Without a seal among
@@ -134,12 +134,12 @@ class Nodes:
         return nodes
 
     @classmethod
-    def load(cls, run: Path) -> "Nodes | None":
+    def load(cls, run: Path) -> Nodes | None:
         """Load the cluster that an earlier run left, whether or not it is running."""
         nodes = cls(run)
         try:
             nodes._load_ports()
-        except (OSError, ValueError, KeyError):
+        except OSError, ValueError, KeyError:
             return None
         return nodes
 
@@ -180,7 +180,7 @@ class Nodes:
         self._spawn("balancer", [sys.executable, program, "--listen", port, *(str(node.port) for node in self.nodes)])
         self.wait(lambda: self._is_balancer_listening(int(port)), "the load balancer accepts connections")
 
-    def start_database(self, server: "Postgres") -> None:
+    def start_database(self, server: Postgres) -> None:
         """Start the storage database, and wait until it accepts connections."""
         self.write_private("postgres.home", str(server.home))
         self._spawn("postgres", server.command, **server.options)

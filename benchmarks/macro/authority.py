@@ -100,7 +100,7 @@ async def measure_cpu_ms(*requests: Callable[[], Awaitable[Any]], times: int = R
     return [statistics.median(samples) for samples in samples_by_request]
 
 
-async def measure_latencies(background: "asyncio.Task[Any]", request: Callable[[], Awaitable[Any]]) -> list[float]:
+async def measure_latencies(background: asyncio.Task[Any], request: Callable[[], Awaitable[Any]]) -> list[float]:
     """Repeat a request until a background task completes. Return the process's CPU milliseconds during each one."""
     latencies = []
     while not background.done():

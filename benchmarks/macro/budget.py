@@ -20,7 +20,7 @@ class Budget:
     platform: str
     instructions: dict[str, int]
 
-    def replace_counts(self, counted_on: str, counts: Mapping[str, float]) -> "Budget":
+    def replace_counts(self, counted_on: str, counts: Mapping[str, float]) -> Budget:
         """Return a budget with new counts, rounded to thousands. Counts of another platform are dropped."""
         unchanged = self.instructions if counted_on == self.platform else {}
         return Budget(counted_on, unchanged | {case: int(round(count, -3)) for case, count in counts.items()})

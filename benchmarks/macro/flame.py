@@ -39,7 +39,7 @@ class Frame:
     name: str
     step: str = ""
     samples: int = 0
-    calls: dict[str, "Frame"] = field(default_factory=dict)
+    calls: dict[str, Frame] = field(default_factory=dict)
 
     def add(self, stack: list[str], samples: int) -> None:
         self.samples += samples

@@ -151,7 +151,7 @@ class Callers:
             caller = self._by_descriptor[number]
             try:
                 data = caller.channel.receive()
-            except (ConnectionError, ssl.SSLError):
+            except ConnectionError, ssl.SSLError:
                 data = b""
             if data is None:
                 continue

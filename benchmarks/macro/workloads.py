@@ -30,7 +30,7 @@ class Server(Protocol):
     def request(self, method: str, path: str, body: object = None) -> Any:
         """Send a request and return the response body."""
 
-    def send(self, workload: "RequestSource", size: int) -> None:
+    def send(self, workload: RequestSource, size: int) -> None:
         """Send every request of a workload once."""
 
     def items(self, create_items: ItemFactory, size: int) -> Items:
@@ -40,7 +40,7 @@ class Server(Protocol):
 class RequestSource(Protocol):
     """A workload of any kind."""
 
-    def requests(self, server: "Server", token: str, size: int) -> list[str]:
+    def requests(self, server: Server, token: str, size: int) -> list[str]:
         """Return the encoded requests."""
 
 

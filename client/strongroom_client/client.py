@@ -172,7 +172,7 @@ class Client(Session):
         fetch = partial(self.read, path) if parameters is None else partial(self.write, path, parameters)
         return hold_lease(self, self._get_watcher(), fetch)
 
-    async def watch(self, path: str) -> AsyncGenerator[Secret, None]:
+    async def watch(self, path: str) -> AsyncGenerator[Secret]:
         """Yield a secret now and after each change. Several changes in quick succession may arrive as one.
 
         The first read raises like `read`. Later failures are logged and retried, so the iteration survives an outage,

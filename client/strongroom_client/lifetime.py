@@ -41,7 +41,7 @@ class Lifetime(NamedTuple):
             fraction = min(max(threshold + _REPLACE_JITTER * (2 * random - 1), _REPLACE_JITTER), 0.99)
         return self.granted_at + self.ttl_seconds * fraction
 
-    def is_capped(self, renewed_lifetime: "Lifetime") -> bool:
+    def is_capped(self, renewed_lifetime: Lifetime) -> bool:
         """Return whether a renewal granted a shorter TTL, which means that the maximum TTL is near."""
         if renewed_lifetime.ttl_seconds <= 0 or renewed_lifetime.ttl_seconds < self.ttl_seconds - _ROUNDING_SECONDS:
             return True

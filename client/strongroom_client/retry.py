@@ -76,6 +76,6 @@ def parse_retry_after(response: Response) -> float | None:
 
     try:  # relative to the server's Date header, because the two clocks may differ
         seconds = (parsedate_to_datetime(value) - parsedate_to_datetime(response.get_header("Date"))).total_seconds()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return min(max(seconds, 0.0), RETRY_AFTER_SECONDS_MAX)

@@ -88,7 +88,7 @@ class Session:
     def _create_endpoints(self) -> list[Endpoint]:
         return [Endpoint(self.settings._replace(address=address)) for address in self._addresses]
 
-    def with_namespace(self, namespace: str) -> "Session":
+    def with_namespace(self, namespace: str) -> Session:
         """Return a session for another namespace that shares this one's connections and token. Do not close it."""
         session = copy.copy(self)
         session.settings = self.settings._replace(namespace=namespace)
@@ -183,7 +183,7 @@ class Session:
         self._on_pending(pending.accessor)
         try:
             await self._wait_for_decision(pending, token)
-        except (asyncio.CancelledError, ClientError):
+        except asyncio.CancelledError, ClientError:
             # Withdraw the request. Only this call has the wrapping token, so the request could never run if approved.
             with contextlib.suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(approval.WITHDRAW_TIMEOUT_SECONDS):

@@ -42,7 +42,7 @@ class WatchEntry:
     excluded_until: float = -math.inf
     """The monotonic time until which watch requests omit this entry."""
     denials: int = 0
-    subscriptions: list["Subscription"] = field(default_factory=list)
+    subscriptions: list[Subscription] = field(default_factory=list)
     closed_at: float = -math.inf
     """The monotonic time at which `is_open` last became false."""
     reported_expiry: int | None = None

@@ -64,8 +64,8 @@ class SyncClient:
         *,
         is_dry_run: bool = False,
         sleep: Callable[[float], None] = time.sleep,
-        on_pending: "Callable[[SyncClient, str, Response], Response] | None" = None,
-        on_denied: "Callable[[SyncClient, Request, Response], str] | None" = None,
+        on_pending: Callable[[SyncClient, str, Response], Response] | None = None,
+        on_denied: Callable[[SyncClient, Request, Response], str] | None = None,
         pool: ConnectionPool | None = None,
     ) -> None:
         self._on_pending = on_pending
@@ -85,17 +85,17 @@ class SyncClient:
         """Return the token sent with requests, or an empty string if there is none."""
         return self._token
 
-    def with_token(self, token: str) -> "SyncClient":
+    def with_token(self, token: str) -> SyncClient:
         """Create a client with the same settings, another token and no response wrapping."""
         settings = self.settings._replace(address=self._endpoint.address.geturl(), wrap_ttl="")
         return self._copy(settings, token)
 
-    def with_settings(self, **changes: Any) -> "SyncClient":
+    def with_settings(self, **changes: Any) -> SyncClient:
         """Create a client with the same token and some settings replaced. Raises SettingsInvalid."""
         settings = self.settings._replace(**{"address": self._endpoint.address.geturl(), **changes})
         return self._copy(settings, self._token)
 
-    def _copy(self, settings: Settings, token: str) -> "SyncClient":
+    def _copy(self, settings: Settings, token: str) -> SyncClient:
         return SyncClient(
             settings,
             token,

@@ -106,7 +106,7 @@ class Watcher:
             subscription.notify()
         return subscription
 
-    def _select_batch(self, name: str, *, is_lease: bool) -> "_WatchBatch":
+    def _select_batch(self, name: str, *, is_lease: bool) -> _WatchBatch:
         for batch in self._batches:
             if name in batch.entries and batch.entries[name].is_lease == is_lease:
                 return batch

@@ -56,5 +56,5 @@ def is_from_newer_version(body: bytes | memoryview, codes: frozenset[int]) -> bo
     """Return whether undecodable bytes are a message of a type that only later versions know."""
     try:
         return _decode_head(body).code not in codes
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         return False

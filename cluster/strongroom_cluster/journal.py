@@ -349,7 +349,7 @@ class FileJournal:
         size = max(self._segment_bytes, HEADER_BYTES + first_record_bytes)
         try:
             file = self._write_segment_file(path, build_segment_header(first), size)
-        except (JournalFull, OSError):
+        except JournalFull, OSError:
             if not replaces_last:
                 path.unlink(missing_ok=True)
             raise

@@ -68,13 +68,13 @@ class Members:
         """Return the size of a majority of the voters."""
         return len(self.voters) // 2 + 1
 
-    def with_learner(self, node: str, address: str) -> "Members":
+    def with_learner(self, node: str, address: str) -> Members:
         """Return the configuration with a learner added. For an existing member, only the address changes."""
         if node in self.voters:
             return replace(self, voters={**self.voters, node: address})
         return replace(self, learners={**self.learners, node: address})
 
-    def with_voter(self, node: str) -> "Members":
+    def with_voter(self, node: str) -> Members:
         """Return the configuration with a learner promoted to voter. Raises MembershipChangeRejected."""
         if node not in self.learners:
             raise MembershipChangeRejected(f"{node} is not a learner")
@@ -82,14 +82,14 @@ class Members:
         address = learners.pop(node)
         return replace(self, voters={**self.voters, node: address}, learners=learners)
 
-    def with_demoted(self, node: str) -> "Members":
+    def with_demoted(self, node: str) -> Members:
         """Return the configuration with a voter demoted to learner. Raises MembershipChangeRejected."""
         if node not in self.voters:
             raise MembershipChangeRejected(f"{node} is not a voter")
         address = self.voters[node]
         return self.without(node).with_learner(node, address)
 
-    def without(self, node: str) -> "Members":
+    def without(self, node: str) -> Members:
         """Return the configuration with a member removed. Raises MembershipChangeRejected."""
         if node not in self:
             raise MembershipChangeRejected(f"{node} is not a member")

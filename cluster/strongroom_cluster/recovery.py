@@ -181,7 +181,7 @@ class StoreDirectory:
             )
         except FileNotFoundError:
             return None
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             return _UNREADABLE_MARKER
 
     def write_state_marker(self, *, is_clean: bool) -> None:

@@ -5,7 +5,7 @@ See docs/design/requests.md#memory-and-eviction.
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 TENANT_SHARE: Final = 0.25
 """The fraction of the tenants' total budget that one tenant may use.
@@ -19,13 +19,13 @@ _SWEEP_BATCH_ENTRIES: Final = 256
 _EVICTION_STEPS: Final = 64
 """A full `CacheGroup` frees this fraction of its limit at once, so that it rarely searches for the largest owner."""
 
-ResetUse: TypeAlias = Callable[[dict[Any, Any], Any], bool]
+type ResetUse = Callable[[dict[Any, Any], Any], bool]
 """Marks a cache's entry as unused, and returns whether it has been used since it was last marked."""
 
-_EntryID: TypeAlias = tuple[int, Hashable]
+type _EntryID = tuple[int, Hashable]
 """The identity of a cache, and a key in it."""
 
-_Entry: TypeAlias = tuple[dict[Any, Any], int, str, int]
+type _Entry = tuple[dict[Any, Any], int, str, int]
 """The cache that holds an entry, the entry's size, its tenant, and the number of sweeps before its insertion."""
 
 

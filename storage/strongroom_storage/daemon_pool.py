@@ -10,9 +10,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 from queue import SimpleQueue
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 IDLE_THREADS_MAX: Final = 8
 """Enough to resolve the names of all peers at once. The further threads of a burst end with their calls."""
@@ -28,7 +26,7 @@ class DaemonPool:
         self._idle_inboxes: list[_Inbox] = []
         weakref.finalize(self, _stop_threads, self._idle_inboxes)
 
-    def submit(self, work: Callable[[], T]) -> Future[T]:
+    def submit[T](self, work: Callable[[], T]) -> Future[T]:
         """Start `work` at once; its future cannot be cancelled. Raises RuntimeError if no thread can start."""
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()
@@ -40,7 +38,7 @@ class DaemonPool:
         inbox.put(partial(self._run_work, work, future, inbox))
         return future
 
-    def _run_work(self, work: Callable[[], T], future: Future[T], inbox: _Inbox) -> None:
+    def _run_work[T](self, work: Callable[[], T], future: Future[T], inbox: _Inbox) -> None:
         try:
             try:
                 result = work()

@@ -4,9 +4,6 @@ import asyncio
 import io
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class IOThread:
@@ -15,7 +12,7 @@ class IOThread:
     def __init__(self, name: str) -> None:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix=name)
 
-    async def run(self, function: Callable[..., T], *arguments: object) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Run `function` on the thread and return its result or raise its error.
 
         A cancelled caller still waits for the call. Otherwise a file could be closed while the thread writes to it, and

@@ -50,7 +50,7 @@ class PrefixScope:
 
     __slots__ = ("_barrier", "_generations", "_prefix", "backend")
 
-    def __init__(self, barrier: "Barrier", prefix: str) -> None:
+    def __init__(self, barrier: Barrier, prefix: str) -> None:
         self.backend: EpochSource = barrier.backend
         self._barrier = barrier
         self._prefix = prefix
@@ -72,6 +72,6 @@ class PrefixScope:
         self._generations[name] = (epoch, generation)
         return generation
 
-    def mark_changed(self, tx: "Transaction", name: str) -> None:
+    def mark_changed(self, tx: Transaction, name: str) -> None:
         """Start a new generation of a class of records when the transaction is applied."""
         tx.for_view(self.view(CHANGE_MARKER_PREFIX)).put(name, b"")

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from types import TracebackType
-from typing import TYPE_CHECKING, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Self
 
 from strongroom_storage import listing
 from strongroom_storage.backend import Seek
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from strongroom_storage.barrier.barrier import Barrier
     from strongroom_storage.view import StorageView
 
-T = TypeVar("T")
 
 # The limit for one call of `delete_tree`: a few milliseconds of work and half a megabyte of log.
 DELETE_TREE_KEYS_MAX: Final = 10_000
@@ -54,7 +53,7 @@ class Transaction:
 
     __slots__ = ("_barrier", "_prefix", "_state")
 
-    def __init__(self, barrier: "Barrier", prefix: str, state: _TransactionState | None = None) -> None:
+    def __init__(self, barrier: Barrier, prefix: str, state: _TransactionState | None = None) -> None:
         if state is None:
             barrier.require_writable(prefix)
         self._barrier = barrier
@@ -119,7 +118,7 @@ class Transaction:
                 return overlay.values[key]
         return self._barrier.read(key)
 
-    def get_cached(self, path: str, decode: Callable[[bytes], T]) -> T | None:
+    def get_cached[T](self, path: str, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded value as this transaction sees it.
 
         An applied value is decoded once and cached; each use checks that its record's index is unchanged. A value
@@ -166,7 +165,7 @@ class Transaction:
             raise ValueTooLarge(f"the value is larger than {VALUE_BYTES_MAX} bytes")
         self._write(path, value)
 
-    def put_cached(self, path: str, value: bytes, decode: Callable[[bytes], T], decoded: T) -> None:
+    def put_cached[T](self, path: str, value: bytes, decode: Callable[[bytes], T], decoded: T) -> None:
         """Write a value together with `decoded`, the result of `decode(value)`. Treat `decoded` as immutable.
 
         If `get_cached` has cached the previous value, `decoded` replaces it, which saves decrypting and decoding the
@@ -187,7 +186,7 @@ class Transaction:
             self._write(directory + key, None)
         return len(keys)
 
-    def for_view(self, other: "StorageView") -> "Transaction":
+    def for_view(self, other: StorageView) -> Transaction:
         """Return this transaction scoped to another view, so that one commit can span several views."""
         self._require_open()
         return Transaction(self._barrier, other.prefix, self._state)

@@ -1,7 +1,7 @@
 """A view of the barrier below one prefix: the only storage that an engine sees."""
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from strongroom_storage import listing
 from strongroom_storage.crypto.frame import OVERHEAD_BYTES
@@ -11,10 +11,8 @@ from strongroom_storage.transaction import Transaction
 if TYPE_CHECKING:
     from strongroom_storage.barrier.barrier import Barrier
 
-T = TypeVar("T")
 
-
-class DecodedRecord(NamedTuple, Generic[T]):
+class DecodedRecord[T](NamedTuple):
     """A decoded value with the index of its last change, `modify_index`.
 
     `store_replacement_count` is how often the entire store has been replaced. It is needed because a restored record
@@ -44,7 +42,7 @@ class StorageView:
 
     __slots__ = ("_backend", "_barrier", "_cached", "_negative_entries", "prefix")
 
-    def __init__(self, barrier: "Barrier", prefix: str) -> None:
+    def __init__(self, barrier: Barrier, prefix: str) -> None:
         if prefix and not prefix.endswith("/"):
             raise ValueError("the prefix of a view must end with a slash")
         self.prefix = prefix
@@ -69,7 +67,7 @@ class StorageView:
         record = self._backend.get(encode_key(self.prefix + path))
         return -1 if record is None else len(record) - BODY_OFFSET - OVERHEAD_BYTES
 
-    def get_cached(self, path: str, decode: Callable[[bytes], T]) -> T | None:
+    def get_cached[T](self, path: str, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded value, cached while its record is unchanged. Treat it as immutable.
 
         Pass the same `decode` each time (a module-level function, not a new lambda), or the cache always misses.
@@ -97,7 +95,7 @@ class StorageView:
         """Evict the cached value of a path that will not be read again."""
         self._barrier.record_cache.budget.evict(self._cached, self.prefix + path)
 
-    def _decode_and_cache(self, full_path: str, decode: Callable[[bytes], T]) -> T | None:
+    def _decode_and_cache[T](self, full_path: str, decode: Callable[[bytes], T]) -> T | None:
         self._barrier.require_unsealed()
         key = encode_key(full_path)
         record = self._backend.get(key)
@@ -139,7 +137,7 @@ class StorageView:
         """Return the error message for a feature whose format is not readable. It names the nodes or sites."""
         return self._barrier.explain_format_wait(feature, number)
 
-    def load_records(
+    def load_records[T](
         self, folder: str, decode: Callable[[bytes], T], known: Mapping[str, DecodedRecord[T]]
     ) -> dict[str, DecodedRecord[T]]:
         """Decode every value at any depth under a prefix, for tables that are held entirely in memory.
@@ -178,7 +176,7 @@ class StorageView:
         self._barrier.require_unsealed()
         return listing.count(self._backend.scan_keys, listing.encode_page_start(self.prefix, folder, "")[0])
 
-    def sub_view(self, path: str) -> "StorageView":
+    def sub_view(self, path: str) -> StorageView:
         """Return a nested view. `path` must end with a slash."""
         return StorageView(self._barrier, self.prefix + path)
 

@@ -42,7 +42,7 @@ class Side:
     def get(self, path: str) -> Any:
         return self.client.read(f"{self.mount}/{path}")["data"]
 
-    def restore(self, other: "Side", name: str) -> None:
+    def restore(self, other: Side, name: str) -> None:
         self.post(f"restore/{name}", backup=other.get(f"backup/{name}?for_openbao=true")["backup"])
         # OpenBao 2.7.2 panics when it signs with a restored ML-DSA key, even its own, until it has reloaded the key.
         if self.is_openbao and self.get(f"keys/{name}")["type"].startswith("mldsa"):

@@ -82,7 +82,7 @@ async def test_patroni_configuration_enables_synchronous_replication():
             try:
                 connection, agreed = await settled(port, api)
                 break
-            except (OSError, asyncpg.PostgresError):
+            except OSError, asyncpg.PostgresError:
                 await asyncio.sleep(0.5)
         wanted = yaml.safe_load(FILE.read_text())["bootstrap"]["dcs"]
         assert {name: agreed[name] for name in wanted} == wanted

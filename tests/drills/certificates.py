@@ -45,7 +45,7 @@ async def run_client(node: Node, token: str, results: ClientResults) -> None:
         path, body = ("revoke", {"serial_number": serial}) if serial else ("issue/r", {"common_name": "a.test"})
         try:
             status, response_body = await connection.request("POST", f"pki/{path}", body)
-        except (OSError, TimeoutError, ValueError):
+        except OSError, TimeoutError, ValueError:
             status = 0
         if status != 200:
             await asyncio.sleep(RETRY_INTERVAL_SECONDS)

@@ -87,7 +87,7 @@ async def run_client(node: Node, token: str, results: ClientResults, servers: di
         began, kind = time.monotonic(), secrets.choice(list(servers))
         try:
             status, response_body = await connection.request("GET", f"database/creds/{kind}")
-        except (OSError, TimeoutError, ValueError):
+        except OSError, TimeoutError, ValueError:
             status, response_body = 0, None
         if status != 200:
             results.counts["failed"] += 1
@@ -107,7 +107,7 @@ async def run_client(node: Node, token: str, results: ClientResults, servers: di
                 status, _ = await connection.request(
                     "POST", "sys/leases/revoke", {"lease_id": secret["lease_id"], "sync": True}
                 )
-            except (OSError, TimeoutError, ValueError):
+            except OSError, TimeoutError, ValueError:
                 status = 0
             results.held.pop(secret["lease_id"])  # it may be revoked, whatever the response
             results.counts["revoked" if status == 204 else "possibly revoked"] += 1

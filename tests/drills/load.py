@@ -88,7 +88,7 @@ class Load:
         self._tasks: list[asyncio.Task[None]] = []
         self._is_stopping = False
 
-    def share_history(self, other: "Load") -> None:
+    def share_history(self, other: Load) -> None:
         """Record into the history of a load on another site, so that both are checked as one copy."""
         self.history, self._values = other.history, other._values
 
@@ -174,7 +174,7 @@ class Load:
                 status, _ = await connection.request("POST", f"{MOUNT}/data/{_CONTESTED}", body)
                 rejected_version = version if status == 400 else None
                 self.replaced += status == 200
-            except (OSError, TimeoutError, ValueError):
+            except OSError, TimeoutError, ValueError:
                 rejected_version = None
             finally:
                 await asyncio.sleep(PAUSE_SECONDS)
@@ -185,7 +185,7 @@ class Load:
             status, response_body = await connection.request(method, f"{MOUNT}/data/{operation.key}", body)
         except ConnectionRefusedError:
             operation.outcome = Outcome.REJECTED
-        except (OSError, TimeoutError, ValueError):
+        except OSError, TimeoutError, ValueError:
             pass
         else:
             self._record_response(operation, status, response_body)

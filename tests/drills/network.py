@@ -31,7 +31,7 @@ class Network:
             self._attach(node, number)
 
     @classmethod
-    def create(cls, cluster: Cluster) -> "Network | None":
+    def create(cls, cluster: Cluster) -> Network | None:
         """Create the network, or return None if this machine does not allow it."""
         if os.geteuid() != 0 or shutil.which("ip") is None:
             return None

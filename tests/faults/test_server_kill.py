@@ -54,7 +54,7 @@ class Load:
                     self.unexpected.append(response.status)
                 if len(self.acknowledged) >= self.count:
                     self.enough.set()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return  # killed
         finally:
             connection.close()

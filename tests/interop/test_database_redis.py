@@ -144,7 +144,7 @@ async def interrupt_each_command(node, monkeypatch, *request):
                 interruption = Interruption(patched, number, is_after)
                 try:
                     await node.request(*request)
-                except (SystemUnreachable, BadRequest):
+                except SystemUnreachable, BadRequest:
                     assert interruption.left <= 0
             assert not any(word.startswith(">") for words in interruption.sent for word in words)
             if interruption.left > 0:

@@ -120,7 +120,7 @@ class Site:
                     connection.request("POST", f"/v1/kv/data/{name}", body, {"X-Vault-Token": self.cluster.token})
                     response = connection.getresponse()
                     response.read()
-                except (OSError, http.client.HTTPException):
+                except OSError, http.client.HTTPException:
                     connection.close()
                     continue
                 if response.status == 200:

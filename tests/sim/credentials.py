@@ -133,7 +133,7 @@ class Node(TokenHarness):
     async def _guarded(self, work, arguments):
         try:
             await work(*arguments)
-        except (RequestError, StorageError, RuntimeError):
+        except RequestError, StorageError, RuntimeError:
             pass  # the client receives this error
         except Exception as error:
             self.world.faults.append(error)
@@ -226,7 +226,7 @@ class Node(TokenHarness):
             assert response.secret.lease_id == lease_id
             if lease_id not in self.world.revoked:
                 self.world.expiry_by_lease[lease_id] = self.leases.get(lease_id).expire_time
-        except (RequestError, StorageError):
+        except RequestError, StorageError:
             self.world.expiry_by_lease[lease_id] = min(before, self.clock())
             raise
 

@@ -185,10 +185,10 @@ class SimMachine:
         self.applied_index, self.applied_term, registers, self.config = msgpack.unpackb(image)
         self.registers = {name: (value, index) for name, (value, index) in registers.items()}
 
-    def open_snapshot(self) -> "Reader":
+    def open_snapshot(self) -> Reader:
         return Reader(self.applied_index, self.applied_term, self.image(), self.chunk_bytes_max)
 
-    def begin_snapshot(self, index: int, term: int) -> "Writer":
+    def begin_snapshot(self, index: int, term: int) -> Writer:
         return Writer(self, index, term)
 
 
@@ -247,7 +247,7 @@ class SimStages:
     def has(self, stage: bytes) -> bool:
         return stage in self._machine.disk.stages
 
-    def receive(self, stage: bytes) -> "StagedSnapshotWriter":
+    def receive(self, stage: bytes) -> StagedSnapshotWriter:
         return StagedSnapshotWriter(self._machine, stage)
 
     def open(self, stage: bytes) -> Reader:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 class Replacement:
     """Wipes disks. A wiped node sends a join request to every leader each 0.1 s, until one admits it."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
 
     def wipe_disk(self) -> None:
@@ -35,7 +35,7 @@ class Replacement:
             node.lose_disk()
             world.at(0.1, lambda: self._request_join(node))
 
-    def _request_join(self, node: "SimNode") -> None:
+    def _request_join(self, node: SimNode) -> None:
         if node.former is None:
             return
         self._world.at(0.1, lambda: self._request_join(node))
@@ -43,7 +43,7 @@ class Replacement:
             if other.core is not None and other.core.raft.is_leader:
                 other.guard(lambda other=other: self._admit(node, other.core))
 
-    def _admit(self, node: "SimNode", leader: RaftCore) -> None:
+    def _admit(self, node: SimNode, leader: RaftCore) -> None:
         members = leader.configuration.members
         try:
             if node.name not in members:
@@ -59,10 +59,10 @@ class Replacement:
                     responsive_within_seconds=0.2,
                 )
             leader.change_members(members.without(node.name), self._world.changed)
-        except (ProposalRejected, MembershipChangeRejected, JoinRejected):
+        except ProposalRejected, MembershipChangeRejected, JoinRejected:
             return
 
-    def _on_admitted(self, node: "SimNode", index: int | None) -> None:
+    def _on_admitted(self, node: SimNode, index: int | None) -> None:
         if index is not None and node.former is not None:
             node.former = None
             self._world.counts["readmitted"] += 1

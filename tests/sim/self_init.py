@@ -19,7 +19,7 @@ CALM_STEPS = 3000
 
 
 class SimNode:
-    def __init__(self, world: "SelfInitWorld", address: str) -> None:
+    def __init__(self, world: SelfInitWorld, address: str) -> None:
         self.world = world
         self.address = address
         self.tasks: list[Iterator[None]] = []  # empty while the process is down
@@ -54,7 +54,7 @@ class SimNode:
     def build_report(self) -> NodeReport:
         return NodeReport(NodeState.UNDECIDED) if self.accepts_init else self.election.build_report(self.storage)
 
-    def _list_targets(self) -> list["SimNode"]:
+    def _list_targets(self) -> list[SimNode]:
         targets = [node for node in self.world.nodes if node is not self or self.world.lists_itself]
         return self.world.rng.sample(targets, len(targets))
 

@@ -17,7 +17,7 @@ _POLL_SECONDS = 0.05
 class SlowDisk:
     """Adds `sync_seconds` to each sync, and keeps the node's `DiskHealth` current. It is also the node's vote store."""
 
-    def __init__(self, node: "SimNode") -> None:
+    def __init__(self, node: SimNode) -> None:
         self.sync_seconds = 0.0
         self.health = DiskHealth()
         self._node = node

@@ -154,7 +154,7 @@ RETURNING_LEADERS = Plan(
 class SimNode:
     """Drives one core, as the asyncio driver does in a real node."""
 
-    def __init__(self, world: "World", name: str) -> None:
+    def __init__(self, world: World, name: str) -> None:
         self.world = world
         self.name = name
         self.full: dict[str, float] = {}  # the probability that a write fails, by full disk area
@@ -716,7 +716,7 @@ class World:
                         self.nodes[name] = SimNode(self, name)
                         self.nodes[name].start()
                     core.change_members(members.with_learner(name, f"{name}:1"), self.changed)
-            except (ProposalRejected, MembershipChangeRejected):
+            except ProposalRejected, MembershipChangeRejected:
                 return
 
         node.guard(step)

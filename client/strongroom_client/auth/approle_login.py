@@ -19,7 +19,7 @@ class _WrappedAppRoleLogin:
         """The last wrapping token that was unwrapped or found unusable. It is never sent again."""
         self._unwrapped_secret_id = ""
 
-    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+    async def log_in(self, session: Session, *, wrap_ttl: str = "") -> ResponseEnvelope:
         role_id, wrapping_token = self._role_id.read(), self._secret_id.read()
         if wrapping_token != self._used_wrapping_token:
             self._unwrapped_secret_id = await self._unwrap(session, wrapping_token)
@@ -28,7 +28,7 @@ class _WrappedAppRoleLogin:
             raise CredentialsUnavailable(f"waiting for a new wrapped secret ID{self._describe_source()}")
         return await send_login(session, build_approle_login(self._mount, role_id, secret_id), wrap_ttl)
 
-    async def _unwrap(self, session: "Session", token: str) -> str:
+    async def _unwrap(self, session: Session, token: str) -> str:
         """Verify a wrapping token's creation path to detect a substituted token, then unwrap the token."""
         try:
             lookup = await session.request("PUT", "sys/wrapping/lookup", {"token": token}, token="", idempotent=True)

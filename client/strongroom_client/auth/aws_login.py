@@ -67,7 +67,7 @@ class _AWSLogin:
     def __init__(self, mount: str, keys: AWSKeys | None, options: Mapping[str, str]) -> None:
         self._mount, self._keys, self._options = mount, keys, options
 
-    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+    async def log_in(self, session: Session, *, wrap_ttl: str = "") -> ResponseEnvelope:
         import asyncio  # noqa: PLC0415  -- the CLI imports this module
 
         if (keys := self._keys) is None:

@@ -84,7 +84,7 @@ def _query_metadata(path: str, query: Mapping[str, str], environment: Mapping[st
         if address.scheme != "http" or not address.hostname:
             raise ValueError(address.scheme)  # noqa: TRY301  -- handled like a URL that cannot be parsed
         connection = HTTPConnection(address.hostname, address.port, timeout=TIMEOUT_SECONDS)
-    except (ValueError, HTTPException):
+    except ValueError, HTTPException:
         raise CredentialsUnavailable(f"{METADATA_URL_VARIABLE} must be a URL that begins with http://") from None
     try:
         connection.request("GET", target, headers={"Metadata": "true"})
@@ -98,7 +98,7 @@ def _query_metadata(path: str, query: Mapping[str, str], environment: Mapping[st
         connection.close()
     try:
         document = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         document = None
     if status == 200 and isinstance(document, dict):
         return document

@@ -64,7 +64,7 @@ class _AzureLogin:
         segments = [*resource_id.split("/"), "", "", "", ""]  # /subscriptions/ID/resourceGroups/NAME/...
         self._fields = {"resource_id": resource_id, "subscription_id": segments[2], "resource_group_name": segments[4]}
 
-    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+    async def log_in(self, session: Session, *, wrap_ttl: str = "") -> ResponseEnvelope:
         import asyncio  # noqa: PLC0415  -- the CLI imports this module
 
         arguments = (self._mount, self._role, self._source, os.environ, self._fields)

@@ -83,5 +83,5 @@ def _parse_key_json(text: str) -> Any:
     load: Any = service_account.Credentials.from_service_account_info  # the library has no annotations
     try:
         return load(json.loads(text.removeprefix("\ufeff")), scopes=[CLOUD_PLATFORM_SCOPE])
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         raise CredentialsUnavailable("credentials must be the content of a service account's JSON key file") from None

@@ -103,7 +103,7 @@ def _sign_jwt(access_token: str, account: str, claims: Mapping[str, object]) -> 
         if response.status == 200:
             return str(document["signedJwt"])
         reason = " ".join(str(document["error"]["message"]).split())[:REASON_CHARACTERS_MAX]
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         reason = "unexpected response"
     raise CredentialsUnavailable(f"unable to sign a JWT for {account} (status {response.status}): {reason}")
 
@@ -112,7 +112,7 @@ class _GCPLogin:
     def __init__(self, mount: str, settings: GCPLoginSettings) -> None:
         self._mount, self._settings = mount, settings
 
-    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+    async def log_in(self, session: Session, *, wrap_ttl: str = "") -> ResponseEnvelope:
         import asyncio  # noqa: PLC0415  -- the CLI imports this module
 
         jwt = await asyncio.to_thread(fetch_gcp_jwt, self._settings, session.clock.time())

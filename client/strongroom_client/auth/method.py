@@ -22,7 +22,7 @@ FilePath = str | os.PathLike[str]
 class LoginMethod(Protocol):
     """Obtains a token. Files are read again for each login, so credentials can be rotated."""
 
-    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+    async def log_in(self, session: Session, *, wrap_ttl: str = "") -> ResponseEnvelope:
         """Log in and return a response with `auth`, or with `wrap_info` if `wrap_ttl` is set. Raises ClientError."""
 
 
@@ -32,7 +32,7 @@ class RequestLogin:
     The file of `removable` stays until a login has succeeded, so that a failure does not lose the credential.
     """
 
-    def __init__(self, build: Callable[[], LoginRequest], removable: "Credential | None" = None) -> None:
+    def __init__(self, build: Callable[[], LoginRequest], removable: Credential | None = None) -> None:
         self._build = build
         self._removable = removable
 
@@ -43,7 +43,7 @@ class RequestLogin:
             self._removable.remove_file()
         return request
 
-    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+    async def log_in(self, session: Session, *, wrap_ttl: str = "") -> ResponseEnvelope:
         """Send the login request."""
         envelope = await send_login(session, self._build(), wrap_ttl)
         if self._removable:
@@ -51,7 +51,7 @@ class RequestLogin:
         return envelope
 
 
-async def send_login(session: "Session", request: LoginRequest, wrap_ttl: str) -> ResponseEnvelope:
+async def send_login(session: Session, request: LoginRequest, wrap_ttl: str) -> ResponseEnvelope:
     """Send a login. It counts as idempotent, because repeating it at worst leaves an unused token that expires."""
     response = await session.request("PUT", request.path, request.body, token="", wrap_ttl=wrap_ttl, idempotent=True)
     envelope = response.envelope()
@@ -136,7 +136,7 @@ class Credential:
             # A second read of a named pipe would block.
             if stat.S_ISREG(os.stat(self.path).st_mode) and self._read_file() != self._value:  # noqa: PTH116
                 return
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return  # already removed, or being rewritten
         try:
             os.unlink(os.path.realpath(self.path) if self._follow_symlinks else self.path)  # noqa: PTH108

@@ -25,7 +25,7 @@ class _TokenLogin:
     def __init__(self, credential: Credential) -> None:
         self._credential = credential
 
-    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+    async def log_in(self, session: Session, *, wrap_ttl: str = "") -> ResponseEnvelope:
         if wrap_ttl:
             raise SettingsInvalid("an existing token cannot be response-wrapped")
         value = self._credential.read()
@@ -41,7 +41,7 @@ class _TokenLogin:
 class _CertLogin(RequestLogin):
     """Reads the certificate files again before each login."""
 
-    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+    async def log_in(self, session: Session, *, wrap_ttl: str = "") -> ResponseEnvelope:
         session.transport.reload_tls()
         return await super().log_in(session, wrap_ttl=wrap_ttl)
 

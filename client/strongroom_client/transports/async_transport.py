@@ -122,7 +122,7 @@ class ResponseStream:
         self._timeout_seconds = timeout_seconds
         self._early_data = connection.protocol.trailing_data[0] if self.status == 101 else b""
 
-    def __aiter__(self) -> "ResponseStream":
+    def __aiter__(self) -> ResponseStream:
         """Iterate over the chunks of the body."""
         return self
 
@@ -299,7 +299,7 @@ def _build_head(request: Request, target: Target, route: _Route, headers: Header
         return h11.Request(
             method=request.method, target=request.url if is_proxied else target.origin_form, headers=encoded
         )
-    except (h11.LocalProtocolError, UnicodeError):
+    except h11.LocalProtocolError, UnicodeError:
         # The original message quotes the header, which may hold a token.
         raise ContentInvalid("the request's method, address or headers are not valid HTTP; nothing was sent") from None
 

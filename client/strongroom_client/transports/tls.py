@@ -80,7 +80,7 @@ def _find_hashed_directory() -> str | None:
     try:
         is_hashed = any(name.endswith(".0") for name in os.listdir(directory))  # noqa: PTH208
         may_distrust_cas = b"TRUSTED CERTIFICATE" in _read_file(bundle)  # such an entry overrides the directory
-    except (OSError, SettingsInvalid):
+    except OSError, SettingsInvalid:
         return None
     return directory if is_hashed and not may_distrust_cas else None
 

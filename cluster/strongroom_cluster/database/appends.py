@@ -166,7 +166,7 @@ class AppendQueue:
             await self._leader_lease.renew()  # loading a large snapshot can outlast the lease
         try:
             load_task.result()
-        except (DatabaseUnreachable, DatabaseRejected):
+        except DatabaseUnreachable, DatabaseRejected:
             await self._leader_lease.release()  # this node then loads the snapshot as a follower
         # Reject the queued proposals, because they are based on the state that the snapshot replaced.
         queued, self._queued = self._queued, []

@@ -214,7 +214,7 @@ def _do_nothing() -> None:
     pass
 
 
-def _run_jobs(jobs: "SimpleQueue[_Job | None]", watch_reference: "weakref.ref[DiskWatch]", name: str) -> None:
+def _run_jobs(jobs: SimpleQueue[_Job | None], watch_reference: weakref.ref[DiskWatch], name: str) -> None:
     """Run jobs until None arrives. The thread holds no reference to its owner, so that it ends when that is freed."""
 
     def record_progress() -> None:

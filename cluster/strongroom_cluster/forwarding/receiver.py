@@ -113,7 +113,7 @@ class ForwardReceiver:
 
     # Called by links
 
-    def register_link(self, link: "_ReceiverLink") -> None:
+    def register_link(self, link: _ReceiverLink) -> None:
         """Register an authenticated link and send it a WelcomeFrame, or reject the link."""
         peer_links = [other for other in self._links if other.peer == link.peer]
         if self.is_closing or not self.is_member(link.peer) or len(peer_links) >= LINKS_PER_PEER_MAX:
@@ -126,7 +126,7 @@ class ForwardReceiver:
         self._links.add(link)
         link.send_frame(WelcomeFrame(VERSION))
 
-    def unregister_link(self, link: "_ReceiverLink") -> None:
+    def unregister_link(self, link: _ReceiverLink) -> None:
         """Unregister a closed link."""
         self._links.discard(link)
 

@@ -129,7 +129,7 @@ class ForwardSender:
 
     # Connecting
 
-    async def _wait_for_link(self, target: tuple[str, str], size: int, timeout_seconds: float) -> "_SenderLink":
+    async def _wait_for_link(self, target: tuple[str, str], size: int, timeout_seconds: float) -> _SenderLink:
         """Reserve capacity for a request of `size` bytes, and return a writable link. Raises ForwardRejected."""
         try:
             async with asyncio.timeout(timeout_seconds):
@@ -142,7 +142,7 @@ class ForwardSender:
         except TimeoutError:
             raise ForwardRejected("the request could not be sent to the active node in time") from None
 
-    async def _acquire_link(self, target: tuple[str, str]) -> "_SenderLink":
+    async def _acquire_link(self, target: tuple[str, str]) -> _SenderLink:
         """Return a writable link to the target, dialing if necessary. Raises ForwardRejected."""
         if self._is_closed:
             raise ForwardRejected("this node is stopping")
@@ -158,18 +158,18 @@ class ForwardSender:
         await link.wait_until_writable()
         return link
 
-    def _find_usable_link(self, target: tuple[str, str]) -> "_SenderLink | None":
+    def _find_usable_link(self, target: tuple[str, str]) -> _SenderLink | None:
         link = self._links.get(target)
         return link if link is not None and link.is_usable else None
 
-    def _dial(self, target: tuple[str, str]) -> asyncio.Task["_SenderLink"]:
+    def _dial(self, target: tuple[str, str]) -> asyncio.Task[_SenderLink]:
         dial = self._dials.get(target)
         if dial is None:
             dial = self._dials[target] = asyncio.get_running_loop().create_task(self._open_link(target))
             dial.add_done_callback(lambda task: self._finish_dial(target, task))
         return dial
 
-    def _finish_dial(self, target: tuple[str, str], dial: asyncio.Task["_SenderLink"]) -> None:
+    def _finish_dial(self, target: tuple[str, str], dial: asyncio.Task[_SenderLink]) -> None:
         self._dials.pop(target, None)
         if dial.cancelled():
             return
@@ -196,7 +196,7 @@ class ForwardSender:
             if isinstance(error, TimeoutError) or getattr(error, "errno", 0) in {errno.EHOSTUNREACH, errno.ENETUNREACH}:
                 self._unreachable_hosts.add(peer)
 
-    async def _open_link(self, target: tuple[str, str]) -> "_SenderLink":
+    async def _open_link(self, target: tuple[str, str]) -> _SenderLink:
         link = _SenderLink(self)
         try:
             async with asyncio.timeout(self._connect_timeout_seconds):
@@ -207,7 +207,7 @@ class ForwardSender:
             raise
         return link
 
-    async def _connect(self, link: "_SenderLink", target: tuple[str, str]) -> None:
+    async def _connect(self, link: _SenderLink, target: tuple[str, str]) -> None:
         peer, address = target
         loop = asyncio.get_running_loop()
         connect = partial(loop.create_connection, lambda: link, ssl=self._context, server_hostname="strongroom")
@@ -218,11 +218,11 @@ class ForwardSender:
 
     # Called by links
 
-    def register_link(self, link: "_SenderLink") -> None:
+    def register_link(self, link: _SenderLink) -> None:
         """Register an authenticated link."""
         self._open_links.add(link)
 
-    def unregister_link(self, link: "_SenderLink") -> None:
+    def unregister_link(self, link: _SenderLink) -> None:
         """Unregister a closed link."""
         self._open_links.discard(link)
         self._links = {target: other for target, other in self._links.items() if other is not link}
@@ -237,7 +237,7 @@ class LocalProcessSender(ForwardSender):
         super().__init__(None, connect_timeout_seconds)
         self._connected_socket = connected_socket
 
-    async def _connect(self, link: "_SenderLink", _target: tuple[str, str]) -> None:
+    async def _connect(self, link: _SenderLink, _target: tuple[str, str]) -> None:
         await asyncio.get_running_loop().create_unix_connection(lambda: link, sock=self._connected_socket)
 
 

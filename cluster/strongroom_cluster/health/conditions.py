@@ -112,11 +112,11 @@ class NodeConditions(frozenset[str]):
         return not self or all(effects.can_commit for effects in self._list_effects())
 
     @property
-    def tolerable(self) -> "NodeConditions":
+    def tolerable(self) -> NodeConditions:
         """Return the conditions that are ignored while no other node is free of them."""
         return NodeConditions(name for name in self if _get_effects(name).severity is Severity.TOLERABLE)
 
-    def without(self, conditions: "NodeConditions") -> "NodeConditions":
+    def without(self, conditions: NodeConditions) -> NodeConditions:
         """Return the conditions other than the given ones."""
         return NodeConditions(self - conditions)
 

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import structlog
 
@@ -28,11 +28,9 @@ _log = structlog.get_logger("strongroom.store")
 
 _NEW_JOURNAL: Final = "new-journal"
 
-JournalT = TypeVar("JournalT", bound=FileJournal)
-
 
 @dataclass(frozen=True, kw_only=True)
-class StorageRules(Generic[JournalT]):
+class StorageRules[JournalT: FileJournal]:
     """What differs between the storage types that have a journal."""
 
     open_journal: Callable[[int, bool], JournalT]
@@ -51,7 +49,9 @@ class StorageRules(Generic[JournalT]):
     """
 
 
-def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]) -> tuple[LMDBBackend, JournalT]:
+def open_verified_files[JournalT: FileJournal](
+    directory: StoreDirectory, rules: StorageRules[JournalT]
+) -> tuple[LMDBBackend, JournalT]:
     """Open the live store and the journal. Raises StoreCorrupt or JournalCorrupt with the remedy, or StoreFull."""
     _finish_journal_replacement(directory)
     marker = directory.read_marker()
@@ -100,7 +100,7 @@ def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]
     return backend, journal
 
 
-def _prepare_live_store(
+def _prepare_live_store[JournalT: FileJournal](
     directory: StoreDirectory, checkpoint: CheckpointStatus, rules: StorageRules[JournalT], *, has_all_writes: bool
 ) -> StoreSource:
     if not has_unfinished_import(directory.path):
@@ -116,7 +116,7 @@ def _prepare_live_store(
     return source
 
 
-def _preserve_live_store(
+def _preserve_live_store[JournalT: FileJournal](
     directory: StoreDirectory, checkpoint: CheckpointStatus, rules: StorageRules[JournalT]
 ) -> bool:
     """Keep a store that the journal cannot rebuild after a power failure, and return whether the start needs it.

@@ -120,7 +120,7 @@ class Tables:
             f" AND create_time + INTERVAL 1 SECOND > (SELECT renewed FROM {self.leader})"
         )
 
-    def derive_lock_names(self, history_id: str) -> "LockNames":
+    def derive_lock_names(self, history_id: str) -> LockNames:
         """Derive the cluster's lock names.
 
         Named locks are global to the server. The random history ID keeps other database users from guessing the

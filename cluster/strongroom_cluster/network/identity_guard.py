@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import msgspec
 import structlog
@@ -35,7 +35,6 @@ from strongroom_cluster.tls.rejections import RejectionLog
 from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("strongroom.transport")
-_Result = TypeVar("_Result")
 
 QUERY_TIMEOUT_SECONDS: Final = 1.0
 """Below the time for which a dialer waits for a greeting, because its connection is held during the query."""
@@ -126,7 +125,7 @@ class IdentityGuard:
             cache.clear()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _start_task(self, awaitable: Awaitable[_Result]) -> asyncio.Future[_Result]:
+    def _start_task[Result](self, awaitable: Awaitable[Result]) -> asyncio.Future[Result]:
         task = asyncio.ensure_future(awaitable)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -252,7 +251,7 @@ class IdentityGuard:
                     with suppress(ConnectionResetError):  # a listener limits its handshakes
                         return await self._exchange(peer, address, query)
                     await asyncio.sleep(_RETRY_DELAY_SECONDS)
-        except (OSError, ValueError, msgspec.DecodeError, CertificateInvalid):
+        except OSError, ValueError, msgspec.DecodeError, CertificateInvalid:
             return None
         finally:
             self._own_nonces.discard(query.nonce)
@@ -279,7 +278,7 @@ class IdentityGuard:
         try:
             async with asyncio.timeout(self.timeout_seconds):
                 _, writer = await _connect(address, context)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         tls = writer.get_extra_info("ssl_object")
         _abort(writer)

@@ -264,7 +264,7 @@ def decrypt_grant(join_key: SecretBytes, ciphertext: bytes, challenge: bytes, ca
                 return JoinGrant(NodeCredentials(certificate, SecretBytes(key), trusted_cas), decode_members(members))
             case _:
                 raise JoinFailed("the active node's grant is malformed")
-    except (FrameInvalid, CodecInvalid):
+    except FrameInvalid, CodecInvalid:
         raise JoinFailed("the active node's grant cannot be decrypted") from None
 
 

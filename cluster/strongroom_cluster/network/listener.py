@@ -96,7 +96,7 @@ class ClusterListener:
         """Accept a connection. This is a callback, because a canceled task could leak the socket."""
         try:
             client_socket, address = server_socket.accept()
-        except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+        except BlockingIOError, InterruptedError, ConnectionAbortedError:
             return
         except OSError as error:  # probably out of file descriptors; the socket stays readable, so back off
             self.rejection_log.report_rejection(f"accept failed: {error}", "")
@@ -118,7 +118,7 @@ class ClusterListener:
         # Clean up in a callback, because the task may be canceled before it starts.
         handshake_task.add_done_callback(lambda _: self._on_handshake_done(dispatcher, client_socket, address[0]))
 
-    async def _perform_handshake(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket) -> None:
+    async def _perform_handshake(self, dispatcher: _ALPNDispatcher, client_socket: socket.socket) -> None:
         """Perform the TLS handshake with an unauthenticated client."""
         try:
             async with asyncio.timeout(self._handshake_timeout_seconds):
@@ -133,7 +133,7 @@ class ClusterListener:
             reason = f"TLS handshake failed: {describe_dial_error(error)}"
             self.rejection_log.report_rejection(reason, dispatcher.remote_address)
 
-    def _on_handshake_done(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket, host: str) -> None:
+    def _on_handshake_done(self, dispatcher: _ALPNDispatcher, client_socket: socket.socket, host: str) -> None:
         self._handshakes[host] -= 1
         if not self._handshakes[host]:
             del self._handshakes[host]
@@ -142,11 +142,11 @@ class ClusterListener:
 
     # Called by dispatchers
 
-    def register_connection(self, dispatcher: "_ALPNDispatcher") -> None:
+    def register_connection(self, dispatcher: _ALPNDispatcher) -> None:
         """Register an authenticated connection."""
         self._open_connections.add(dispatcher)
 
-    def unregister_connection(self, dispatcher: "_ALPNDispatcher") -> None:
+    def unregister_connection(self, dispatcher: _ALPNDispatcher) -> None:
         """Unregister a closed connection."""
         self._open_connections.discard(dispatcher)
 

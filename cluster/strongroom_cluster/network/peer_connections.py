@@ -239,7 +239,7 @@ class PeerConnections:
         sender = ForwardSender(self._credentials, timeout_seconds)
         try:
             await sender.forward(peer, address, header, b"", timeout_seconds)
-        except (ForwardRejected, ForwardOutcomeUnknown):
+        except ForwardRejected, ForwardOutcomeUnknown:
             return False
         finally:
             await sender.close()

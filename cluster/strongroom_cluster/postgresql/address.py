@@ -78,7 +78,7 @@ def _read_service(parameters: Mapping[str, str]) -> dict[str, str]:
     try:
         services.read(file, encoding="utf-8")
         return dict(services[parameters["service"]])
-    except (configparser.Error, UnicodeDecodeError, KeyError):  # their messages quote lines of the file
+    except configparser.Error, UnicodeDecodeError, KeyError:  # their messages quote lines of the file
         raise ConnectionURLInvalid(f"{file} is malformed, or does not define the requested service") from None
 
 

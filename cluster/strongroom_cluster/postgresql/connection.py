@@ -59,7 +59,7 @@ _CONNECTION_ERRORS: Final = (asyncpg.InterfaceError, asyncpg.InternalClientError
 class PostgresqlConnection:
     """One connection, which runs one query at a time. It is closed after `DatabaseUnreachable`."""
 
-    def __init__(self, connection: "asyncpg.Connection[Any]", server: str) -> None:
+    def __init__(self, connection: asyncpg.Connection[Any], server: str) -> None:
         self.server = server
         self.schemas: list[str] = []
         """The search path that the role or the URL gave the session, before `connect` overrode it."""
@@ -83,7 +83,7 @@ class PostgresqlConnection:
 
     async def query(
         self, query: str, *arguments: object, timeout_seconds: float = QUERY_TIMEOUT_SECONDS
-    ) -> "list[asyncpg.Record]":
+    ) -> list[asyncpg.Record]:
         """Run a query and return its rows. Raises DatabaseUnreachable or DatabaseRejected.
 
         A query is never canceled, because the server would then report a commit that its standby may not have. The
@@ -92,7 +92,7 @@ class PostgresqlConnection:
         async with self._lock:
             return await self._fetch(query, arguments, timeout_seconds)
 
-    async def _fetch(self, query: str, arguments: tuple[object, ...], timeout_seconds: float) -> "list[asyncpg.Record]":
+    async def _fetch(self, query: str, arguments: tuple[object, ...], timeout_seconds: float) -> list[asyncpg.Record]:
         timer = StallTolerantTimer(timeout_seconds, self.terminate)
         try:
             rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)

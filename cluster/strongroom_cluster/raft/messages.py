@@ -253,7 +253,7 @@ def peek_leader_term(head: bytes) -> int | None:
         unpacker.read_array_header()
         code = unpacker.unpack()
         term = unpacker.unpack()
-    except (ValueError, msgpack.UnpackException):
+    except ValueError, msgpack.UnpackException:
         return None
     return term if code in _BULK_CODES and type(term) is int else None
 

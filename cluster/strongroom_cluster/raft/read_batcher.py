@@ -17,7 +17,7 @@ class ReadIndexBatcher:
         self._readers: list[asyncio.Future[int | None]] | None = None
         self._send_handle: asyncio.Handle | None = None
 
-    def request_read_index(self) -> "asyncio.Future[int | None]":
+    def request_read_index(self) -> asyncio.Future[int | None]:
         """Join the current batch and return a future for its read index, which is None if none is available."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[int | None] = loop.create_future()

@@ -65,7 +65,7 @@ class RaftTimings:
         """Return the delay before campaigning after granting a pre-vote: long enough for that election to finish."""
         return self.heartbeat_interval_seconds * (2 + 2 * fraction)
 
-    def scaled(self, multiplier: int) -> "RaftTimings":
+    def scaled(self, multiplier: int) -> RaftTimings:
         """Return the timings scaled for a slow network by Vault's `performance_multiplier`. 0 means the default, 1.
 
         Raises ValueError outside 0 to 10.

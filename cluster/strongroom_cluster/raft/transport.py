@@ -289,7 +289,7 @@ class MTLSTransport:
 
     # Called by links
 
-    def register_link(self, link: "_Link") -> None:
+    def register_link(self, link: _Link) -> None:
         """Register a link that has received the peer's greeting."""
         peer = link.peer
         if peer == self.name or self._receiver is None:
@@ -323,7 +323,7 @@ class MTLSTransport:
         link.traffic = self.traffic.setdefault(peer, link.traffic)
         self._receiver.on_connected(peer, link.peer_format)
 
-    def admit_link(self, link: "_Link") -> bool:
+    def admit_link(self, link: _Link) -> bool:
         """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
         self._open_links.add(link)
         if link.is_dialed and link.dialed_member != (link.peer, self._addresses.get(link.peer)):
@@ -350,20 +350,20 @@ class MTLSTransport:
             if not link.is_closed and self._is_non_member(peer):
                 self._reject_non_member(link)
 
-    def _reject_non_member(self, link: "_Link") -> None:
+    def _reject_non_member(self, link: _Link) -> None:
         reason = "not a member of this cluster"
         if self.generation_status.logged_generation:
             reason += "; if it was lost before the quorum recovery, stop it and empty its storage"
         self.rejection_log.report_rejection(reason, link.peer)
         link.send_and_close(NotMember())
 
-    def check_generation(self, link: "_Link") -> None:
+    def check_generation(self, link: _Link) -> None:
         """Report the generations of a link's peer, and close the link if they rule it out."""
         if self._receiver is not None:
             self._receiver.on_peer_generation(link.peer, link.peer_status, is_dialed=link.is_dialed)
         self._enforce_fence(link)
 
-    def _enforce_fence(self, link: "_Link") -> None:
+    def _enforce_fence(self, link: _Link) -> None:
         if self._receiver is None or link.is_closed:
             return
         reason = self._receiver.find_rejection_reason(link.peer, link.peer_status, is_dialed=link.is_dialed)
@@ -379,7 +379,7 @@ class MTLSTransport:
         delay = RECOVERY_REDIAL_SECONDS if is_recovering else NOT_MEMBER_REDIAL_SECONDS
         self._rejected_until[peer] = asyncio.get_running_loop().time() + delay
 
-    def unregister_link(self, link: "_Link") -> None:
+    def unregister_link(self, link: _Link) -> None:
         """Unregister a closed link."""
         self._open_links.discard(link)
         self._links_changed.set()

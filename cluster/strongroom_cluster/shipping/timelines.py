@@ -27,7 +27,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
     checksum: int = 0
     write_index: int = 0
 
-    def advance(self, entries: Sequence[CommittedEntry]) -> "Position":
+    def advance(self, entries: Sequence[CommittedEntry]) -> Position:
         """Return the position of the last of `entries`, which must directly follow this position."""
         end = entries[-1] if entries else CommittedEntry(self.index, self.term, None)
         last_write = next((entry for entry in reversed(entries) if entry.command), None)
@@ -66,7 +66,7 @@ class Timeline(msgspec.Struct, frozen=True, array_like=True):
         """Return the cluster ID of the timeline's primary."""
         return self.start.site
 
-    def supersedes(self, remote: "Timeline") -> bool:
+    def supersedes(self, remote: Timeline) -> bool:
         """Return whether this timeline supersedes `remote`. The higher number wins, then the lower cluster ID."""
         return self.number > remote.number or (self.number == remote.number and self.site < remote.site)
 

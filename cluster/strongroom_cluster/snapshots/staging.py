@@ -99,7 +99,7 @@ class FileStagedStates:
         """Return whether a state is completely staged."""
         return stage in self._staged_ids
 
-    def receive(self, stage: bytes) -> "StageReceiver":
+    def receive(self, stage: bytes) -> StageReceiver:
         """Open a writer for an incoming state."""
         return StageReceiver(self, stage, self._executor)
 
@@ -164,7 +164,7 @@ class _SharedStore:
         self._readers = 0
         self._is_open = True
 
-    def open_read_view(self) -> "_SharedReadView":
+    def open_read_view(self) -> _SharedReadView:
         """Return a view of the store for one reader."""
         self._readers += 1
         return _SharedReadView(self._store, self._release_reader)

@@ -16,13 +16,11 @@ from functools import lru_cache
 from ipaddress import ip_address
 from math import inf
 from time import monotonic
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
 from strongroom_storage.daemon_pool import DaemonPool
-
-_Connection = TypeVar("_Connection")
 
 REFRESH_WAIT_SECONDS: Final = 0.2
 """How long a dial waits for a lookup before it uses the previous result. The peer's identity query may wait too."""
@@ -124,19 +122,21 @@ def describe_dial_error(error: BaseException, address: str = "") -> str:
     return str(error) or "the connection was closed"
 
 
-async def dial_peer(address: str, connect: Callable[[str, int], Awaitable[_Connection]]) -> _Connection:
+async def dial_peer[Connection](address: str, connect: Callable[[str, int], Awaitable[Connection]]) -> Connection:
     """Call `connect` with each IP address of `address` (host:port), until one accepts. Raises OSError or ValueError."""
     host, _, port = address.rpartition(":")
     return await dial_first(await resolve_host(host.strip("[]")), int(port), connect)
 
 
-async def dial_first(ips: list[str], port: int, connect: Callable[[str, int], Awaitable[_Connection]]) -> _Connection:
+async def dial_first[Connection](
+    ips: list[str], port: int, connect: Callable[[str, int], Awaitable[Connection]]
+) -> Connection:
     """Call `connect` with each IP address, until one accepts. Raises OSError."""
     *preferred_ips, last_ip = ips
     for ip in preferred_ips:
         try:
             return await connect(ip, port)
-        except (ssl.SSLError, ConnectionResetError):  # the peer was reached
+        except ssl.SSLError, ConnectionResetError:  # the peer was reached
             raise
         except OSError:
             continue

@@ -97,11 +97,11 @@ def resolve_owner(user: str, group: str) -> tuple[int, int]:
     """Convert names or numbers to a user ID and a group ID, with -1 for an unset one. Raises OSError."""
     try:
         uid = int(user or -1) if _is_id(user) else pwd.getpwnam(user).pw_uid
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise OSError(errno.EINVAL, f'unknown user "{user}"') from None
     try:
         gid = int(group or -1) if _is_id(group) else grp.getgrnam(group).gr_gid
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise OSError(errno.EINVAL, f'unknown group "{group}"') from None
     return uid, gid
 

@@ -52,7 +52,7 @@ class FetchResult:
     expires_with_token: bool = False
     """Whether a write created a child token or a cubbyhole entry. False for a lease, which has its own renewer."""
 
-    def has_same_value(self, other: "FetchResult") -> bool:
+    def has_same_value(self, other: FetchResult) -> bool:
         """Compare the values, ignoring the request ID that differs in every response."""
         if isinstance(self.value, Secret):
             return self.envelope._replace(request_id="") == other.envelope._replace(request_id="")

@@ -28,7 +28,7 @@ class SinkEncryptor:
         try:
             recipient = base64.b64decode(json.loads(recipient_json)[_PUBLIC_KEY_FIELD])
             key = private_key.exchange(X25519PublicKey.from_public_bytes(recipient))
-        except (ValueError, KeyError, TypeError, RecursionError):
+        except ValueError, KeyError, TypeError, RecursionError:
             raise ValueError(f'dh_path must contain JSON with a 32-byte "{_PUBLIC_KEY_FIELD}" in base64') from None
         if derive_key:
             salt, info = sorted((self._public_key, recipient))

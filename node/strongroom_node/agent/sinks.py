@@ -100,7 +100,7 @@ class Sink:
         )
         return _encode_wrap_info(response.envelope())
 
-    def _load_encryptor(self) -> "SinkEncryptor | None":
+    def _load_encryptor(self) -> SinkEncryptor | None:
         if self._config.dh_type and self._encryptor is None:
             from strongroom_node.agent.sink_encryption import SinkEncryptor  # noqa: PLC0415  -- see its docstring
 

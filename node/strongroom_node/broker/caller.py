@@ -53,7 +53,7 @@ class Caller:
         socket: TCPStream,
         remote_address: str,
         *,
-        on_authorized: Callable[["Caller", str | None], None],
+        on_authorized: Callable[[Caller, str | None], None],
         log_request: Callable[[RequestRecord], None],
     ) -> None:
         self.remote_address = remote_address

@@ -116,7 +116,7 @@ def _load_or_create_key(path: Path) -> ec.EllipticCurvePrivateKey:
         key = serialization.load_pem_private_key(path.read_bytes(), password=None)
     except OSError as error:
         raise BrokerFailed(f"cannot read or create the broker's ca_key_file: {describe_error(error)}") from error
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise BrokerFailed("the broker's ca_key_file must hold an unencrypted EC key in PEM, or not exist yet")

@@ -115,7 +115,7 @@ def _load_services(path: Path) -> Sequence[Service]:
         raise BrokerFailed(f"{path}: {describe_error(error)}") from error
 
 
-async def _create_interceptor(services: Sequence[Service], session: Session) -> "Interceptor":
+async def _create_interceptor(services: Sequence[Service], session: Session) -> Interceptor:
     """Create the interceptor once every key has been read, so that a mistake shows before the program starts."""
     try:
         from strongroom_node.broker.interceptor import Interceptor  # noqa: PLC0415 -- loads cryptography

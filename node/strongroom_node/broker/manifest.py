@@ -87,7 +87,7 @@ def decode_manifest(content: bytes) -> Manifest | None:
     """Decode what a shared broker has served, or return None if it is invalid. Unknown members are ignored."""
     try:
         document = msgspec.json.decode(content, type=_Document)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     authorities = [parse_authority(host) for host in document.hosts]
     is_one_certificate = PEM_CERTIFICATE.fullmatch(document.ca.strip())

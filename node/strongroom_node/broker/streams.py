@@ -168,7 +168,7 @@ class TLSStream(Stream):
 class HTTPConnection:
     """One side of an HTTP/1.1 connection."""
 
-    def __init__(self, stream: Stream, role: type[h11.CLIENT] | type[h11.SERVER]) -> None:
+    def __init__(self, stream: Stream, role: type[h11.CLIENT | h11.SERVER]) -> None:
         self.stream = stream
         self.protocol = h11.Connection(role, max_incomplete_event_size=limits.HEAD_BYTES_MAX)
         self._event_count = 0

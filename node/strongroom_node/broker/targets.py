@@ -149,7 +149,7 @@ class PathPattern(NamedTuple):
         """Return whether a path matches, byte for byte."""
         return path.startswith(self.path) if self.is_prefix else path == self.path
 
-    def normalize(self) -> "PathPattern":
+    def normalize(self) -> PathPattern:
         """Return the pattern as the most lenient upstream would read it."""
         path = _normalize_path(self.path)
         return self._replace(path=path if self.is_prefix else path.rstrip("/") or "/")

@@ -86,7 +86,7 @@ def read_meta(file: BinaryIO) -> dict[str, Any]:
             if header is None or header[0] != ARCHIVE_FILES[0] or header[1] > SMALL_FILE_BYTES_MAX:
                 return {}
             meta = json.loads(b"".join(_read_content(stream, header[1])))
-    except (CorruptArchive, EOFError, OSError, zlib.error, ValueError, RecursionError):
+    except CorruptArchive, EOFError, OSError, zlib.error, ValueError, RecursionError:
         return {}
     return {name.lower(): value for name, value in meta.items()} if isinstance(meta, dict) else {}
 

@@ -59,7 +59,7 @@ class CommandEntry(NamedTuple):
     summary: str
     is_common: bool = False
     is_hidden: bool = False
-    children: "Mapping[str, CommandEntry]" = MappingProxyType({})
+    children: Mapping[str, CommandEntry] = MappingProxyType({})
 
 
 class CommandGroup(NamedTuple):
@@ -67,4 +67,4 @@ class CommandGroup(NamedTuple):
 
     summary: str
     help: str
-    children: "dict[str, CommandEntry | CommandGroup]"
+    children: dict[str, CommandEntry | CommandGroup]

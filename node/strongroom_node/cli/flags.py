@@ -69,7 +69,7 @@ class Flags:
         """Omit the values, some of which are secret."""
         return f"<flags {sorted(self._explicit_flags)}>"
 
-    def override(self, name: str, value: str) -> "Flags":
+    def override(self, name: str, value: str) -> Flags:
         """Return a copy with a string flag set to `value`, as if it were on the command line."""
         return Flags({**self._values, name: value}, self._explicit_flags | {name})
 

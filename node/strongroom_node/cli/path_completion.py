@@ -27,7 +27,7 @@ def complete_path(context: Context, typed_prefix: str, *, is_kv_command: bool) -
     def list_children(directory: str) -> set[str]:
         try:
             return _list_children(context, directory, is_kv_command=is_kv_command)
-        except (CommandFailed, ClientError):
+        except CommandFailed, ClientError:
             return set()
 
     return _complete_prefix(typed_prefix, list_children)

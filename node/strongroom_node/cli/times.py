@@ -26,6 +26,6 @@ def parse_time_flag(flags: Flags, name: str) -> str:
         if ":" in text or text.count("-") == 2:
             return datetime.fromisoformat(text).astimezone(UTC).isoformat()
         return (datetime.now(UTC) - timedelta(seconds=parse_duration(text) / SECOND)).isoformat()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         examples = "a duration such as 24h, or a time such as 14:00 or 2030-01-02T15:04:05Z"
         raise UsageFailed(f"-{name} must be {examples}") from None

@@ -55,12 +55,8 @@ def render_address(template: str, list_interfaces: InterfaceLister = list_local_
     def find_by_interface(name: str) -> str:
         return require_first_address(address for interface, address in list_interfaces().items() if interface == name)
 
-    functions: dict[str, Function] = {
-        **BUILTINS,
-        "GetPrivateIP": find_private,
-        "GetPublicIP": find_public,
-        "GetInterfaceIP": find_by_interface,
-    }
+    functions: dict[str, Function] = dict(BUILTINS)
+    functions.update(GetPrivateIP=find_private, GetPublicIP=find_public, GetInterfaceIP=find_by_interface)
     tree = parse(template, functions, syntax=Syntax(is_lenient=True))
     return Evaluator(tree, functions, EvaluationBudget(), MissingKey.ERROR).render()
 

@@ -2,13 +2,13 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import field, fields
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.values import is_null
 from strongroom_node.hcl import Block, HCLError, ListValue, ObjectValue, Value, blocks
 
-SettingReaders: TypeAlias = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
+type SettingReaders = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
 """Maps a setting's name to its field name and its reader, a function from `values.py` that parses the HCL value."""
 
 _READER_KEY: Final = "read"

@@ -115,7 +115,7 @@ def _read_configured_program(path: str) -> str:
     try:
         with open(path, "rb") as file:  # noqa: PTH123
             content = file.read(CONFIG_BYTES_MAX)
-    except (FileNotFoundError, IsADirectoryError, NotADirectoryError):
+    except FileNotFoundError, IsADirectoryError, NotADirectoryError:
         return ""
     except OSError as error:
         raise TokenHelperFailed(f"error reading {path}: {error.strerror}") from error

@@ -7,13 +7,13 @@ messages name the setting and its type but never the value, which may be a secre
 import re
 from collections.abc import Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_network
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from strongroom_node.hcl import HCLError, Kind, ListValue, Literal, ObjectValue, Value, value_to_plain
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.parsing.sizes import parse_size
 
-Network: TypeAlias = IPv4Network | IPv6Network
+type Network = IPv4Network | IPv6Network
 
 _TRUE_WORDS: Final = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE_WORDS: Final = frozenset({"0", "f", "false", "no", "off", ""})

@@ -9,7 +9,7 @@ and the restrictions of equivalent requests. No other module obtains a caller's 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from enum import Enum
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -41,8 +41,6 @@ from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
-
-T = TypeVar("T")
 
 _DENIED: Final = Decision(allowed=False)
 
@@ -279,7 +277,7 @@ class Authorizer:
             return self._acl.describe_resultant_acl(namespace_path)
         return await self._resolver.offload(self._acl.describe_resultant_acl, namespace_path)
 
-    def evaluate(self, request: Request, function: Callable[[ACL, Request], T]) -> T:
+    def evaluate[T](self, request: Request, function: Callable[[ACL, Request], T]) -> T:
         """Apply a function of `namespaces/acl.py`, which knows an ACL's layers, to a request with canonical names."""
         acl, path = self.route(request.operation, request.path).query.canonicalize_acl(self._acl)
         return function(acl, msgspec.structs.replace(request, path=path))

@@ -32,10 +32,10 @@ class DescendantAccess(Protocol):
     def iter_subtree_ids(self) -> AsyncIterator[str]:
         """Yield the IDs of this namespace and all its descendants, each before its own children."""
 
-    def open(self, namespace_id: str) -> "Components":
+    def open(self, namespace_id: str) -> Components:
         """Return the components of this namespace or a descendant. They are valid only until the next await."""
 
-    def keep_open(self, namespace_id: str) -> AbstractContextManager["Components"]:
+    def keep_open(self, namespace_id: str) -> AbstractContextManager[Components]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
 
     def lookup_token(self, token: str) -> TokenEntry | None:
@@ -75,7 +75,7 @@ class NamespaceDependencies(Protocol):
     def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
         """Create the resolver that builds the ACL of a caller's token."""
 
-    def find_issuing_namespace_components(self, token: str) -> "Components | None":
+    def find_issuing_namespace_components(self, token: str) -> Components | None:
         """Return the components of the namespace that issued a wrapping token, or None if this namespace issued it.
 
         Raises NamespaceLocked.

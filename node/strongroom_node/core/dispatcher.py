@@ -104,7 +104,7 @@ class RequestDispatcher:
         reset_token = CURRENT_WRITES.set(writes)
         try:
             response = await self._run(request)
-        except (RequestError, StorageError):
+        except RequestError, StorageError:
             await writes.wait_for_seen_writes()
             raise
         finally:

@@ -73,7 +73,7 @@ class NamespaceUsage:
 
     # --- scans
 
-    async def iter_leases(self, delay_factor: float) -> AsyncGenerator[OwnedLease, None]:
+    async def iter_leases(self, delay_factor: float) -> AsyncGenerator[OwnedLease]:
         """Yield every token and leased secret with its owner (the entity, auth mount and role of its token).
 
         After each page of keys, sleep for the time that the page took, multiplied by `delay_factor`.

@@ -99,7 +99,7 @@ class ResponseWrapper:
         now: Callable[[], float],
         api_address: Callable[[], str],
         key_view: StorageView,
-        find_namespace_wrapper: Callable[[str], "ResponseWrapper | None"],
+        find_namespace_wrapper: Callable[[str], ResponseWrapper | None],
     ) -> None:
         """Create one namespace's wrapper.
 

@@ -60,7 +60,7 @@ class RetentionState(msgspec.Struct, frozen=True, kw_only=True):
         run = next((run for first, run in reversed(self.runs) if first <= sequence), None)
         return run == parse_run(position) and sequence <= parse_sequence(self.position)
 
-    def add_losses(self, new_losses: dict[str, int]) -> "RetentionState":
+    def add_losses(self, new_losses: dict[str, int]) -> RetentionState:
         """Return the state after tenants have lost events."""
         losses = self.losses | {tenant: max(last, self.losses.get(tenant, 0)) for tenant, last in new_losses.items()}
         latest_first = sorted(losses.items(), key=lambda loss: loss[1], reverse=True)

@@ -30,7 +30,7 @@ class ScopedEventSender:
     def _plugin(self) -> PluginInfo | None:
         return None if self._mount is None else _describe_mount(self._mount)
 
-    def for_mount(self, mount: Mount) -> "ScopedEventSender":
+    def for_mount(self, mount: Mount) -> ScopedEventSender:
         """Return the sender of one of the namespace's mounts."""
         return ScopedEventSender(self._log, self._namespace, mount)
 

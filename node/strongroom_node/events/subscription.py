@@ -93,7 +93,7 @@ class Subscription:
             code, reason = CLOSE_RETRY_LATER, NAMESPACE_LOCKED
         except SubscriptionTerminated as error:
             code, reason = CLOSE_RETRY_LATER, str(error)
-        except (RequestError, StorageError):
+        except RequestError, StorageError:
             code, reason = CLOSE_RETRY_LATER, STATE_UNREADABLE
         yield (Frame(PING, self._position.encode()), Close(code, reason))
 

@@ -124,7 +124,7 @@ class IntentStore:
         due_seconds: float = DUE_SECONDS,
         *,
         hold: IntentHold,
-    ) -> "LeaseIntent":
+    ) -> LeaseIntent:
         """Prepare the lease of a requested secret; see `sdk/intents.py`. `limits` are the mount's.
 
         `system` identifies the external system in which the secret is created.

@@ -8,7 +8,7 @@ revocation, but waits in the store until its external system is reachable and ha
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from msgspec.structs import replace
 
@@ -45,7 +45,6 @@ They do not count as failed attempts. A cluster is on hold, and changes no exter
 Vault cluster's data and its activation.
 """
 
-T = TypeVar("T")
 Results = Mapping[str, Exception | None]
 """The revocation error of each lease ID, or None if the lease was revoked."""
 
@@ -295,7 +294,7 @@ class LeaseRevoker:
         await self.apply_rate_limited(postponed_leases, mark_lease)
         self._index.evict_cached(postponed_leases)
 
-    async def apply_rate_limited(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
+    async def apply_rate_limited[T](self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
         """Apply `change` to each item, in small, rate-limited transactions."""
 
         def apply_to_slice(tx: Transaction, items: Sequence[T]) -> None:
@@ -304,7 +303,9 @@ class LeaseRevoker:
 
         await self._change_in_slices(items, apply_to_slice)
 
-    async def _change_in_slices(self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]) -> None:
+    async def _change_in_slices[T](
+        self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]
+    ) -> None:
         """Apply `change` to slices of the items, yielding to requests between slices."""
         commits = CommitPipeline(self._index.rate_limiter)
         for start in range(0, len(items), SLICE_SIZE):

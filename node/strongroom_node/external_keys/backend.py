@@ -87,7 +87,7 @@ class KeyBackend:
             raise UpstreamFailed(self._format_error(reason)) from None
         except ObjectUnusable:
             raise
-        except (BadRequest, UpstreamFailed):  # a key of another type rejects the algorithm
+        except BadRequest, UpstreamFailed:  # a key of another type rejects the algorithm
             await self._require_same_key(raw_settings, public_key, key_name)
             raise
         return signature

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from strongroom_node.external_keys.shared_login import SharedLogin
 from strongroom_node.external_keys.signatures import SigningInput
@@ -16,7 +16,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.system import SystemView
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
-Settings: TypeAlias = Mapping[str, Any]
+type Settings = Mapping[str, Any]
 """The settings of an HSM or KMS, or of one of its keys, by field name. Omitted fields have their defaults."""
 
 _KEY_STATE_PATTERN: Final = re.compile(r"KeyDisabled|(?:disabled|expired) key|FAILED_PRECONDITION(?!.*purpose)")

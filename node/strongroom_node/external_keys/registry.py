@@ -19,7 +19,7 @@ BUILTIN: Final = {
 }
 
 
-async def load_provider(name: str) -> "Provider":
+async def load_provider(name: str) -> Provider:
     """Return the declaration of a provider. Raises BadRequest."""
     if name not in BUILTIN:
         raise BadRequest(f"unknown plugin: {name[:64]}; available: {', '.join(BUILTIN)}")

@@ -82,7 +82,7 @@ def load_der_public_key(der: bytes) -> ExternalPublicKey:
     try:
         check_key_algorithm(der)
         key = serialization.load_der_public_key(der)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, ExternalPublicKey):
         raise BadRequest("the public key is invalid, or of an unsupported type")

@@ -81,7 +81,7 @@ def parse_number(literal: str) -> int | float | complex:
             number = float(literal)
         else:
             number = parse_integer(literal)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         number = math.inf
     if isinstance(number, float) and math.isinf(number) and not literal.lstrip("+-").isdigit():
         raise ValueError(f"illegal number syntax: {quote(literal)}")

@@ -39,7 +39,7 @@ class Selector(NamedTuple):
     """
 
     offset: int
-    base: "str | Identifier | Pipeline"
+    base: str | Identifier | Pipeline
     names: tuple[str, ...]
 
     def __str__(self) -> str:
@@ -51,7 +51,7 @@ class Command(NamedTuple):
     """One stage of a pipeline: a value, or a function or method with its arguments."""
 
     offset: int
-    operands: "tuple[Operand, ...]"
+    operands: tuple[Operand, ...]
 
     def __str__(self) -> str:
         """Format the command."""
@@ -103,8 +103,8 @@ class Block(NamedTuple):
     offset: int
     keyword: str
     pipeline: Pipeline
-    body: "Body"
-    else_body: "Body"
+    body: Body
+    else_body: Body
 
     def __str__(self) -> str:
         """Format the opening action."""

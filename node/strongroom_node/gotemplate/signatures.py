@@ -7,7 +7,7 @@ annotation accepts every value. `*rest` makes a function variadic.
 import inspect
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from strongroom_node.gotemplate.errors import FunctionError
 from strongroom_node.gotemplate.nodes import Literal
@@ -46,7 +46,6 @@ _NIL_VALUES: Final[dict[str, Callable[[], object]]] = {
     "map[string]interface {}": NilMap,
 }
 _LITERAL_NAMES: Final = {"string": "string", "int": "integer", "float64": "float", "bool": "bool"}
-_F = TypeVar("_F", bound=Function)
 
 
 class Signature(NamedTuple):
@@ -57,7 +56,7 @@ class Signature(NamedTuple):
     is_collection_size_ignored: bool
 
 
-def ignores_collection_size(function: _F) -> _F:
+def ignores_collection_size[F: Function](function: F) -> F:
     """Mark a function that neither traverses nor creates collections.
 
     The size of the collections that it receives or returns does not count against the template's evaluation budget.

@@ -37,7 +37,7 @@ def parse_time(layout: str, text: str) -> Time:
     """Parse a time, which is in UTC unless it has an offset. Raises FunctionError."""
     try:
         return _build_time(_match_layout(layout, text))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise FunctionError('parsing time "{}" as "{}": a value is out of range', text, layout) from None
 
 

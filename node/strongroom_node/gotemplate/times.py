@@ -61,7 +61,7 @@ class Time(Struct):
             "Equal": lambda other: self.nanoseconds == require_time(other).nanoseconds,
         }
 
-    def add(self, nanoseconds: int) -> "Time":
+    def add(self, nanoseconds: int) -> Time:
         """Return a later time in the same zone."""
         return Time(self.nanoseconds + nanoseconds, self._offset_seconds, self._zone)
 

@@ -22,7 +22,7 @@ async def is_address_change_valid(connections: PeerConnections, node_id: str, ad
     """
     try:
         response = await connections.forward(node_id, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
-    except (ForwardRejected, ForwardOutcomeUnknown):
+    except ForwardRejected, ForwardOutcomeUnknown:
         return True
     return response.payload == record.cluster_address.encode()
 
@@ -39,7 +39,7 @@ async def find_member_at(
             try:
                 if other != own_id:
                     await connections.forward(other, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
-            except (ForwardRejected, ForwardOutcomeUnknown):
+            except ForwardRejected, ForwardOutcomeUnknown:
                 continue
             return other
     return ""

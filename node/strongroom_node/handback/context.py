@@ -31,7 +31,7 @@ class VaultSecret:
     data: dict[str, Any] = field(default_factory=dict, repr=False)
 
 
-def _reject_lease(_mount: "HandbackMount", _item: HandbackItem, _lease: Lease) -> VaultSecret:
+def _reject_lease(_mount: HandbackMount, _item: HandbackItem, _lease: Lease) -> VaultSecret:
     raise Omitted("leases of this mount type cannot return")
 
 
@@ -43,8 +43,8 @@ class HandbackConverter:
     inside the item of a lease, and may raise Omitted or Obsolete.
     """
 
-    convert: Callable[["HandbackMount"], None]
-    convert_lease: Callable[["HandbackMount", HandbackItem, Lease], VaultSecret] = _reject_lease
+    convert: Callable[[HandbackMount], None]
+    convert_lease: Callable[[HandbackMount, HandbackItem, Lease], VaultSecret] = _reject_lease
 
 
 @dataclass(slots=True, kw_only=True)
@@ -58,7 +58,7 @@ class Handback:
     report: Report
     now: float
     scratch: ScratchDirectory
-    namespaces: "dict[str, HandbackNamespace]" = field(default_factory=dict)
+    namespaces: dict[str, HandbackNamespace] = field(default_factory=dict)
     """The namespaces that return, by ID, each before its children."""
     renamed_paths: dict[str, str] = field(default_factory=dict)
     """The new API path of each entity or group whose name conflicts in the target, by its old one."""
@@ -111,7 +111,7 @@ class HandbackNamespace(HandbackSection):
         records = (record for prefix in prefixes for record in self.scan(f"identity/{prefix}", include_processed=True))
         return any(not record.name.endswith(suffix) for record in records)
 
-    def list_ancestors(self) -> "list[HandbackNamespace]":
+    def list_ancestors(self) -> list[HandbackNamespace]:
         """List the namespaces above this one, starting with the root."""
         others = self.handback.namespaces.values()
         return [other for other in others if other is not self and self.path.startswith(other.path)]

@@ -5,7 +5,7 @@ claims is omitted as unrecognized.
 """
 
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 import msgspec
 
@@ -16,9 +16,6 @@ from strongroom_node.takeover.errors import Obsolete, Omitted, describe_item_err
 from strongroom_node.takeover.items import RecordRange
 from strongroom_node.takeover.records import Outcome, Record, SourceStore
 from strongroom_node.takeover.report import Report
-
-Struct = TypeVar("Struct", bound=msgspec.Struct)
-T = TypeVar("T")
 
 
 class HandbackSection(RecordRange):
@@ -31,7 +28,7 @@ class HandbackSection(RecordRange):
         self.target = target
         self.target_prefix = target_prefix
 
-    def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> "HandbackItem":
+    def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> HandbackItem:
         """Start the atomic conversion of one item. Use the result in a `with` block.
 
         `path` is the item's API path relative to this section. `kind` is the category in which the report counts the
@@ -80,13 +77,13 @@ class HandbackItem:
         self.claim(record)
         return record.peek()
 
-    def decode(self, record: Record, layout: Layout[Struct]) -> Struct:
+    def decode[Struct: msgspec.Struct](self, record: Record, layout: Layout[Struct]) -> Struct:
         """Claim a record, decode its MessagePack, and `check` the result."""
         data = self.read(record)
         layout.require_known_fields(data)
         return self.check(layout.decode(data))
 
-    def check(self, value: T) -> T:
+    def check[T](self, value: T) -> T:
         """Apply the layouts of a struct and of those inside it: report changed fields, and omit unsupported ones."""
         self._changes += iter_changes(value)
         return value

@@ -4,23 +4,21 @@ A field that no layout declares may restrict access, so a record that sets one i
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.handback.go_values import format_time, to_nanoseconds
 from strongroom_node.takeover.errors import Omitted
 
-Struct = TypeVar("Struct", bound=msgspec.Struct)
-
-LAYOUTS: Final[dict[type, "Layout[Any]"]] = {}
+LAYOUTS: Final[dict[type, Layout[Any]]] = {}
 """The layout of each struct, as far as its converter has been imported."""
 
 _CONTAINERS: Final = (msgspec.Struct, tuple, list, dict)
 _decode_members: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw] | list[msgspec.Raw]).decode
 
 
-class Layout(Generic[Struct]):
+class Layout[Struct: msgspec.Struct]:
     """Declares each field of a struct in exactly one group. Field names are separated by spaces.
 
     `encode` writes these groups, under the same name or under `theirs` for an entry `ours=theirs`:

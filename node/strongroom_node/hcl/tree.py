@@ -4,7 +4,7 @@ import re
 from bisect import bisect_right
 from dataclasses import dataclass
 from enum import Enum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -103,7 +103,7 @@ class Literal(_Node, frozen=True, gc=False):
 class ListValue(_Node, frozen=True, gc=False):
     """A list, in order."""
 
-    items: "tuple[Value, ...]"
+    items: tuple[Value, ...]
     offset: int = msgspec.field(name="at")
     source: Source
 
@@ -136,7 +136,7 @@ class Item(_Node, frozen=True, gc=False):
     """`key "label" { ... }` or `key = value`. `assigned_at` is the offset of the `=`, or -1 if there is none."""
 
     keys: tuple[Key, ...]
-    value: "Value"
+    value: Value
     assigned_at: int
 
     @property
@@ -168,7 +168,7 @@ class ObjectValue(_Node, frozen=True, gc=False):
         """Return the position at which the object starts."""
         return self.source.position(self.offset)
 
-    def find(self, name: str) -> "Value | None":
+    def find(self, name: str) -> Value | None:
         """Return the value of the unlabeled item called `name`, or None. If there are several, the last one wins."""
         for item in reversed(self.items):
             if item.keys[0].text == name and len(item.keys) == 1:
@@ -180,4 +180,4 @@ class ObjectValue(_Node, frozen=True, gc=False):
         return tuple([item for item in self.items if item.keys[0].text == name])
 
 
-Value: TypeAlias = Literal | ListValue | ObjectValue
+type Value = Literal | ListValue | ObjectValue

@@ -1,7 +1,7 @@
 """Map errors to status codes and the `{"errors": [...]}` body. No other module maps errors to status codes."""
 
 from collections.abc import Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -154,10 +154,7 @@ def map_error_to_status(error: BaseException) -> tuple[int, tuple[str, ...]] | N
     return None
 
 
-_T = TypeVar("_T")
-
-
-def _lookup_by_class(table: dict[type[BaseException], _T], error: BaseException, default: _T) -> _T:
+def _lookup_by_class[T](table: dict[type[BaseException], T], error: BaseException, default: T) -> T:
     """Return the table's entry for the error's class or its nearest base class."""
     return next((table[kind] for kind in type(error).__mro__ if kind in table), default)
 

@@ -95,7 +95,7 @@ def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | Non
         return None
     try:
         value: dict[str, Any] = _decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None  # the caller falls back to the full decoder, which reports the reason
     return value
 

@@ -43,7 +43,7 @@ _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
-def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedResponse:
+def handle_health(core: Core, head: RequestHead, query: str) -> EncodedResponse:
     """Handle `sys/health`: report this node's state with status codes that a load balancer can override."""
     if head.method not in {"GET", "HEAD"}:
         raise HTTPLayerError(405, verbs=["GET", "HEAD"])
@@ -58,12 +58,12 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
     return build_json_response(state, codes[_select_health_code(state, is_standby_ok=is_standby_ok)])
 
 
-def is_healthy(core: "Core") -> bool:
+def is_healthy(core: Core) -> bool:
     """Return whether `sys/health` reports a node that serves clients, so that a load balancer would use it."""
     return _select_health_code(_build_health_body(core), is_standby_ok=True) in _HEALTHY_CODES
 
 
-def _build_health_body(core: "Core") -> dict[str, Any]:
+def _build_health_body(core: Core) -> dict[str, Any]:
     state = core.build_health_status()
     return {**state, "removed_from_cluster": True} if core.cluster.is_removed else state
 
@@ -101,21 +101,21 @@ def _read_flag(fields: dict[str, Any], name: str) -> bool:
     return text in _TRUE
 
 
-def handle_leader(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
+def handle_leader(core: Core, head: RequestHead, _query: str) -> EncodedResponse:
     """Handle `sys/leader`: report the active node."""
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])
     return build_json_response(core.build_leader_status())
 
 
-def handle_seal_backend_status(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
+def handle_seal_backend_status(core: Core, head: RequestHead, _query: str) -> EncodedResponse:
     """Handle `sys/seal-backend-status`: report the health of each seal."""
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])
     return build_json_response(build_backend_status(core.seal_manager.list_seal_states(), core.now()))
 
 
-def handle_public_problems(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
+def handle_public_problems(core: Core, head: RequestHead, _query: str) -> EncodedResponse:
     """Handle `sys/problems/public`: explain this node's health and leader status, and a sick active node."""
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])
@@ -141,7 +141,7 @@ def is_local_client(client_address: str, local_address: object) -> bool:
     return not client_address or client_address == own_address or is_in_networks(client_address, _LOOPBACK)
 
 
-def require_local_client(core: "Core", *, is_client_local: bool) -> None:
+def require_local_client(core: Core, *, is_client_local: bool) -> None:
     """Raise HTTPLayerError 403 if a remote client requests that an uninitialized node join a cluster.
 
     Such a node cannot check tokens, and it connects to whatever address it is given. An unauthenticated client could
@@ -153,7 +153,7 @@ def require_local_client(core: "Core", *, is_client_local: bool) -> None:
         )
 
 
-async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedResponse:
+async def handle_join(core: Core, head: RequestHead, body: bytes) -> EncodedResponse:
     """Handle `sys/storage/raft/join`: join this uninitialized node to a cluster."""
     if head.method not in {"POST", "PUT"}:
         raise HTTPLayerError(405, verbs=["POST", "PUT"])
@@ -167,7 +167,7 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
     return response.with_headers({WARNING_HEADER: ALREADY_MEMBER_WARNING}) if was_member else response
 
 
-def handle_address_query(core: "Core", head: RequestHead, body: bytes) -> EncodedResponse:
+def handle_address_query(core: Core, head: RequestHead, body: bytes) -> EncodedResponse:
     """Handle another member's query for this node's cluster address, which must work without a quorum."""
     if head.method not in {"POST", "PUT"}:
         raise HTTPLayerError(405, verbs=["POST", "PUT"])
@@ -179,7 +179,7 @@ def handle_address_query(core: "Core", head: RequestHead, body: bytes) -> Encode
 
 
 async def handle_ceremony(
-    core: "Core", head: RequestHead, body: bytes, path: str, remote: tuple[str, int]
+    core: Core, head: RequestHead, body: bytes, path: str, remote: tuple[str, int]
 ) -> EncodedResponse:
     """Handle the key ceremonies (initialization and unsealing) and joining a cluster, which work while sealed.
 
@@ -210,24 +210,24 @@ async def handle_ceremony(
     return EncodedResponse(204) if result is None else build_json_response(result)
 
 
-def reject_disabled_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
+def reject_disabled_endpoint(_core: Core, _head: RequestHead, _query: str) -> EncodedResponse:
     """Reject a request to an unauthenticated endpoint that this listener disables."""
     raise HTTPLayerError(405, format_multierror("unsupported operation"))
 
 
-def reject_root_namespace_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
+def reject_root_namespace_endpoint(_core: Core, _head: RequestHead, _query: str) -> EncodedResponse:
     """Reject an init, unseal, rekey or join request on a listener with `chroot_namespace`."""
     raise RootNamespaceOnly
 
 
-def handle_in_flight(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
+def handle_in_flight(core: Core, head: RequestHead, _query: str) -> EncodedResponse:
     """Handle `sys/in-flight-req` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])
     return build_json_response(core.dispatcher.list_in_flight())
 
 
-def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedResponse:
+def handle_metrics(core: Core, head: RequestHead, query: str) -> EncodedResponse:
     """Handle `sys/metrics` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])

@@ -45,7 +45,7 @@ _ActiveNodeHandler = Callable[[ForwardedRequest], Awaitable[EncodedResponse | No
 class PeerRequestHandler:
     """The active node's side of request forwarding, for a node that belongs to a cluster."""
 
-    def __init__(self, core: "Core") -> None:
+    def __init__(self, core: Core) -> None:
         self._core = core
         self._any_node_handlers: dict[str, _AnyNodeHandler] = {}
         self._active_node_handlers: dict[str, _ActiveNodeHandler] = {}
@@ -53,7 +53,7 @@ class PeerRequestHandler:
             self._any_node_handlers = self._list_any_node_handlers(core, core.cluster)
             self._active_node_handlers = self._list_active_node_handlers(core, core.cluster)
 
-    def _list_any_node_handlers(self, core: "Core", member: ClusterMember) -> dict[str, _AnyNodeHandler]:
+    def _list_any_node_handlers(self, core: Core, member: ClusterMember) -> dict[str, _AnyNodeHandler]:
         """Return the handlers of the messages that a standby serves too, by kind."""
 
         async def exchange_reports(message: ForwardedRequest) -> ForwardedResponse:
@@ -79,7 +79,7 @@ class PeerRequestHandler:
             usage_service.FLUSH_KIND: lambda _message: core.usage.handle_flush_request(),
         }
 
-    def _list_active_node_handlers(self, core: "Core", member: ClusterMember) -> dict[str, _ActiveNodeHandler]:
+    def _list_active_node_handlers(self, core: Core, member: ClusterMember) -> dict[str, _ActiveNodeHandler]:
         """Return the handlers of the internal messages for the active node, by kind."""
 
         async def report_site_status(_message: ForwardedRequest) -> EncodedResponse:
@@ -126,7 +126,7 @@ class PeerRequestHandler:
                 response = await self._active_node_handlers[kind](forwarded) or EncodedResponse(204)
             else:
                 response = build_exception_response(BadRequest("the forwarded request has an unknown type"))
-        except (ForwardRejected, ForwardOutcomeUnknown):
+        except ForwardRejected, ForwardOutcomeUnknown:
             raise
         except RedirectToActive as error:
             return ForwardedResponse({REDIRECT_FIELD: error.address}, b"")

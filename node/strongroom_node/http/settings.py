@@ -124,7 +124,7 @@ class ListenerSettings:
     """The namespace that all requests are relative to, without leading or trailing slashes; empty for root."""
     custom_headers: dict[str, dict[str, str]] = field(default_factory=dict)
     """Header names and values, keyed by `default`, a status class such as `2xx`, or a status such as `404`."""
-    cors: "CORSSettings | None" = None
+    cors: CORSSettings | None = None
     """Replaces `sys/config/cors` for this listener."""
     metrics_unauthenticated: bool = False
     metrics_disallowed: bool = False

@@ -1,7 +1,7 @@
 """Modify groups, their members and their aliases. Each function runs in one transaction over `identity/`."""
 
 from collections.abc import Callable, Iterable
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 
@@ -11,8 +11,6 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-T = TypeVar("T")
 
 GROUPS_MAX: Final = 4096
 """Maximum number of groups that operators may add one entity to, and of ancestors of one group.
@@ -39,7 +37,7 @@ class RecordReader(IndexReader, Protocol):
     def get(self, path: str) -> bytes | None:
         """Return the value stored at a path."""
 
-    def get_cached(self, path: str, decode: Callable[[bytes], T]) -> T | None:
+    def get_cached[T](self, path: str, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded value stored at a path."""
 
 

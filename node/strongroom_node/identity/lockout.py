@@ -12,7 +12,7 @@ generated secret ID passes either lockout (`EngineType.is_exempt_from_lockout`).
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import structlog
 
@@ -26,7 +26,6 @@ from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duratio
 
 _log = structlog.get_logger("identity")
 
-T = TypeVar("T")
 
 COUNTERS_MAX: Final = 50_000
 LOCKOUTS_MAX: Final = 50_000
@@ -53,7 +52,7 @@ class LockoutSettings:
     counter_reset: float = 900.0
     disabled: bool = False
 
-    def with_overrides(self, overrides: Mapping[str, Any]) -> "LockoutSettings":
+    def with_overrides(self, overrides: Mapping[str, Any]) -> LockoutSettings:
         """Return a copy with the overrides from a configuration that uses Vault's names. Ignore invalid values."""
         return LockoutSettings(
             threshold=max(1, int(_read_positive_number(overrides, "lockout_threshold", self.threshold))),
@@ -102,7 +101,7 @@ def count_failure(settings: LockoutSettings, previous: LoginFailures | None, now
     return LoginFailures(previous.count + 1, now)
 
 
-class _UserTable(Generic[T]):
+class _UserTable[T]:
     """A value per namespace and user. When it is full, the largest mount of the largest namespace loses its oldest.
 
     A tenant therefore cannot evict other tenants' lockouts by flooding the table. Nor can failed AppRole logins, which

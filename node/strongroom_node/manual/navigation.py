@@ -23,7 +23,7 @@ class Entry(NamedTuple):
 
     title: str
     page: Path | None
-    children: tuple["Entry", ...] = ()
+    children: tuple[Entry, ...] = ()
 
     def list_pages(self) -> list[Path]:
         """List the pages of this entry and its descendants."""

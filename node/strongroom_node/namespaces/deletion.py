@@ -43,7 +43,7 @@ def require_deletable(components: Components) -> None:
         require_removable(components, mount)
 
 
-async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", record: NamespaceRecord) -> bool:
+async def advance_deletion(tree: NamespaceTree, runtime: NamespaceRuntime, record: NamespaceRecord) -> bool:
     """Continue a deletion. Return True if it is complete, and False while some leases cannot be revoked yet."""
     components = runtime.components
     require_deletable(components)  # a mount may have been added while the deletion was accepted
@@ -81,7 +81,7 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
     return True
 
 
-async def _move_to_trash(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> bool:
+async def _move_to_trash(tree: NamespaceTree, components: Components, record: NamespaceRecord) -> bool:
     """Delete what must not return with a restore, and then the record. Return False if there is no undo window."""
     commits = CommitPipeline(tree.node.lease_rate_limiter)
     has_window = True
@@ -102,7 +102,7 @@ async def _move_to_trash(tree: "NamespaceTree", components: Components, record: 
     return is_trashed
 
 
-async def _purge(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> None:
+async def _purge(tree: NamespaceTree, components: Components, record: NamespaceRecord) -> None:
     """Delete the namespace's data in batches. The first transaction that finds no data deletes its record."""
     commits = CommitPipeline(tree.node.lease_rate_limiter)
     is_purged = False
@@ -122,7 +122,7 @@ async def _purge(tree: "NamespaceTree", components: Components, record: Namespac
     await commits.finish()
 
 
-def _delete_tokens(tree: "NamespaceTree", components: Components, tx: Transaction) -> int:
+def _delete_tokens(tree: NamespaceTree, components: Components, tx: Transaction) -> int:
     """Delete a batch of token records and return their number.
 
     A shadow token represents a token of an ancestor namespace. The ancestor namespace stores a link from its token to

@@ -30,7 +30,7 @@ class TreeDependencies:
     Any other namespace is accessible only as the issuer of a wrapping token.
     """
 
-    def __init__(self, tree: "NamespaceTree", lineage: NamespaceLineage) -> None:
+    def __init__(self, tree: NamespaceTree, lineage: NamespaceLineage) -> None:
         self._tree = tree
         self.namespace = lineage.namespace
         self.ancestors = {ancestor.token_namespace_id: ancestor for ancestor in lineage.chain[:-1]}

@@ -62,7 +62,7 @@ _log = structlog.get_logger("core")
 class Descendants:
     """The namespaces below one namespace. Names and paths are relative, and cannot refer outside its subtree."""
 
-    def __init__(self, tree: "NamespaceTree", lineage: NamespaceLineage) -> None:
+    def __init__(self, tree: NamespaceTree, lineage: NamespaceLineage) -> None:
         self._tree, self._store = tree, tree.store
         self._namespace = lineage.namespace
         self._header = lineage.header
@@ -158,17 +158,17 @@ class Descendants:
             return self._namespace.id, path
         return lineage.namespace.id, relative_path
 
-    def open(self, namespace_id: str) -> "Components":
+    def open(self, namespace_id: str) -> Components:
         """Return the components of this namespace or a descendant. They are valid only until the next `await`."""
         return self._tree.open(self._require_within(namespace_id).id).components
 
     @contextmanager
-    def keep_open(self, namespace_id: str) -> Iterator["Components"]:
+    def keep_open(self, namespace_id: str) -> Iterator[Components]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
         with self.keep_runtime_open(namespace_id) as runtime:
             yield runtime.components
 
-    def keep_runtime_open(self, namespace_id: str) -> AbstractContextManager["NamespaceRuntime"]:
+    def keep_runtime_open(self, namespace_id: str) -> AbstractContextManager[NamespaceRuntime]:
         """Open a namespace like `keep_open`, for a caller that also needs its mount manager."""
         return self._tree.keep_open(self._require_within(namespace_id).id)
 

@@ -26,7 +26,7 @@ class TenantACLResolver(ACLResolver):
 
     def __init__(
         self,
-        deps: "TreeDependencies",
+        deps: TreeDependencies,
         policies: PolicyStore,
         identity: IdentityStore,
         tokens: TokenStore,
@@ -157,7 +157,7 @@ class TenantACLResolver(ACLResolver):
         return ACLLayer(namespace, self._deps.namespace.path[len(namespace.path) :], acl)
 
 
-def _lookup_token(deps: "TreeDependencies", own_store: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
+def _lookup_token(deps: TreeDependencies, own_store: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
     """Look a token up in the namespace that issued it. Only this namespace and its ancestors are ever searched."""
     if token.endswith(own_suffix):
         return own_store.lookup(token)

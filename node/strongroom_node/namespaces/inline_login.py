@@ -101,7 +101,7 @@ def _parse_parameters(values: list[str]) -> dict[str, Any]:
         try:
             encoded = decode_base64url(value)
             parameter = _decode_parameter(encoded)
-        except (Base64Invalid, ValueError, msgspec.MsgspecError, RecursionError):
+        except Base64Invalid, ValueError, msgspec.MsgspecError, RecursionError:
             raise BadRequest(
                 f'{inline_auth.PARAMETER_PREFIX}* must be {{"key": NAME, "value": VALUE}} in base64url without padding'
             ) from None

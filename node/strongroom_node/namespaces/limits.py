@@ -33,7 +33,7 @@ class Usage(msgspec.Struct, frozen=True, array_like=True):
     mounts: int = 0
     namespaces: int = 0
 
-    def add(self, other: "Usage", factor: int = 1) -> "Usage":
+    def add(self, other: Usage, factor: int = 1) -> Usage:
         """Return the sum of this usage and a multiple of another."""
         return Usage(
             self.size + factor * other.size,

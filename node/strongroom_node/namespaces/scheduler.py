@@ -44,7 +44,7 @@ _log = structlog.get_logger("expiration")
 class NamespaceScheduler:
     """Starts a job for each due entry of the ledger."""
 
-    def __init__(self, tree: "NamespaceTree") -> None:
+    def __init__(self, tree: NamespaceTree) -> None:
         self._tree, self._store, self._ledger, self._now = tree, tree.store, tree.ledger, tree.node.now
         self._jobs = BackgroundTasks()
         self._running_jobs: set[tuple[str, WorkKind]] = set()

@@ -15,7 +15,7 @@ The window is long so that operators have time to unseal the node manually.
 """
 
 
-async def resend_synced_secrets(tree: "NamespaceTree") -> None:
+async def resend_synced_secrets(tree: NamespaceTree) -> None:
     """Queue all secrets of every sync destination (a forced resync). Only namespaces with a destination are opened."""
     descendants = tree.root.descendants
     await _start_resyncs(tree.root.components.sync)

@@ -29,7 +29,7 @@ OPEN_NAMESPACES_MAX: Final = 1024
 class NamespaceRuntime:
     """One open namespace: its components, pipeline and mount manager. It stays open while it is in use."""
 
-    def __init__(self, tree: "NamespaceTree", lineage: NamespaceLineage) -> None:
+    def __init__(self, tree: NamespaceTree, lineage: NamespaceLineage) -> None:
         node = tree.node
         deps = TreeDependencies(tree, lineage)
         self.descendants = deps.descendants

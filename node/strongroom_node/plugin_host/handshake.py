@@ -112,7 +112,7 @@ def parse_handshake(line: bytes, binary: PluginBinary, environment: Mapping[str,
     try:
         der = base64.b64decode(certificate + "==")
         x509.load_der_x509_certificate(der)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise HandshakeInvalid("the handshake has no valid TLS certificate") from None
     return Handshake(address, der)
 

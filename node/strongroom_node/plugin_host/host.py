@@ -161,7 +161,7 @@ class PluginHost:
         await asyncio.gather(*(process.stop() for process in self._processes))
         self._failures.clear()
 
-    async def _start_process(self, binary: PluginBinary, term: Hashable | None) -> "PluginProcess":
+    async def _start_process(self, binary: PluginBinary, term: Hashable | None) -> PluginProcess:
         stop_count = self._stop_count
         # The import and the binary's checksum each take about 100 ms, so both run on a thread.
         module = await self._run_blocking(import_module, f"{__package__}.process")
@@ -183,7 +183,7 @@ class PluginHost:
         _log.info("plugin started", plugin=binary.name, version=binary.version, multiplexed=process.is_multiplexed)
         return process
 
-    def _create_instance(self, process: "PluginProcess", owner: str) -> PluginInstance:
+    def _create_instance(self, process: PluginProcess, owner: str) -> PluginInstance:
         state = self._processes[process]
         instance = PluginInstance(
             process,
@@ -200,7 +200,7 @@ class PluginHost:
             if not state.instances:
                 await instance.process.stop()
 
-    def _remove_process(self, process: "PluginProcess") -> None:
+    def _remove_process(self, process: PluginProcess) -> None:
         state = self._processes.pop(process)
         now = time.monotonic()
         if state.term is None or state.connected_at is None:

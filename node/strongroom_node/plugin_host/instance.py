@@ -3,7 +3,7 @@
 import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.plugin_host.errors import PluginUnavailable
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from strongroom_node.plugin_host.messages import Callbacks
     from strongroom_node.plugin_host.process import PluginProcess
 
-T = TypeVar("T")
 
 CALL_TIMEOUT_SECONDS: Final = 60.0
 """The default deadline of a call. It is below `max_request_duration`, so that the error can name the plugin."""
@@ -31,11 +30,11 @@ class PluginInstance:
 
     def __init__(
         self,
-        process: "PluginProcess",
+        process: PluginProcess,
         owner: str,
         *,
         is_term_current: Callable[[], bool],
-        release: Callable[["PluginInstance"], Awaitable[None]],
+        release: Callable[[PluginInstance], Awaitable[None]],
     ) -> None:
         self.binary: PluginBinary = process.binary
         self.owner = owner
@@ -51,13 +50,13 @@ class PluginInstance:
         """Return whether the instance is usable. A crash, a reload or a new term makes it unusable for good."""
         return not self._is_closed and self.process.is_running and self._is_term_current()
 
-    async def call(self, method: str, message: object, reply_type: type[T], *, timeout: float = 0) -> T:  # noqa: ASYNC109 -- a timeout starts a health check
+    async def call[T](self, method: str, message: object, reply_type: type[T], *, timeout: float = 0) -> T:  # noqa: ASYNC109 -- a timeout starts a health check
         """Call a method by its full name. Raises PluginUnavailable, PluginFailed or PluginCallRejected."""
         if not self.is_alive:
             raise PluginUnavailable(self.binary.name, "the process has exited or was reloaded; retry the request")
         return await self.process.call(method, message, reply_type, self._multiplex_id, timeout or CALL_TIMEOUT_SECONDS)
 
-    async def serve_callbacks(self, callbacks: "Callbacks") -> int:
+    async def serve_callbacks(self, callbacks: Callbacks) -> int:
         """Serve a backend's callbacks until `close`, and return the broker ID for `Setup`."""
         self._broker_id = await self.process.serve_callbacks(callbacks)
         return self._broker_id

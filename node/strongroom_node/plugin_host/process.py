@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, suppress
 from contextvars import Context
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import structlog
@@ -28,8 +28,6 @@ from strongroom_node.process.environment import OOM_POLICY_VARIABLE
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.errors import Internal, RequestError
 from strongroom_node.sdk.parsing.protobuf_messages import Empty
-
-T = TypeVar("T")
 
 START_TIMEOUT_SECONDS: Final = 30.0
 HEALTH_TIMEOUT_SECONDS: Final = 5.0
@@ -55,7 +53,7 @@ class PluginProcess:
     `on_exit` is called once both have exited, and all resources are released.
     """
 
-    def __init__(self, binary: PluginBinary, on_exit: Callable[["PluginProcess"], None]) -> None:
+    def __init__(self, binary: PluginBinary, on_exit: Callable[[PluginProcess], None]) -> None:
         self.binary = binary
         self.is_multiplexed = False
         self.is_running = False
@@ -180,7 +178,7 @@ class PluginProcess:
 
     # --- calls
 
-    async def call(
+    async def call[T](
         self, method: str, message: object, reply_type: type[T], multiplex_id: str, timeout_seconds: float
     ) -> T:
         """Call a method with a timeout. Raises PluginUnavailable, PluginFailed or PluginCallRejected."""
@@ -223,7 +221,7 @@ class PluginProcess:
         try:
             async with asyncio.timeout(HEALTH_TIMEOUT_SECONDS):
                 await channel.call("/grpc.health.v1.Health/Check", TextMessage("plugin"), Empty)
-        except (TimeoutError, Internal):
+        except TimeoutError, Internal:
             self._kill()
 
     async def serve_callbacks(self, callbacks: Callbacks) -> int:

@@ -4,7 +4,7 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import h2.exceptions
 from grpclib.client import Channel
@@ -23,8 +23,6 @@ from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid
 from strongroom_node.sdk.parsing.protobuf_messages import Empty, encode_message, parse_message
 from strongroom_storage.errors import StorageError
 from strongroom_storage.library_internals import require_internals
-
-T = TypeVar("T")
 
 MESSAGE_BYTES_MAX: Final = 32 << 20
 """The maximum size of a message from a plugin. It equals the default `max_request_size`."""
@@ -67,7 +65,7 @@ class PluginChannel:
         config = Configuration(ssl_target_name_override=SERVER_NAME)
         self._channel = Channel(path=address, ssl=tls, codec=_MessageCodec(), config=config)
 
-    async def call(self, method: str, message: object, reply_type: type[T], multiplex_id: str = "none") -> T:
+    async def call[T](self, method: str, message: object, reply_type: type[T], multiplex_id: str = "none") -> T:
         """Call a unary method. Canceling the task cancels the call in the plugin."""
         metadata = {"multiplex_id": multiplex_id}
         with self._translate_errors():
@@ -80,7 +78,9 @@ class PluginChannel:
             raise PluginFailed(self._name, "the response is empty")
         return reply
 
-    async def receive_stream(self, method: str, reply_type: type[T], consume: Callable[[T], Awaitable[None]]) -> None:
+    async def receive_stream[T](
+        self, method: str, reply_type: type[T], consume: Callable[[T], Awaitable[None]]
+    ) -> None:
         """Call a method that streams its replies, until the stream ends."""
         with self._translate_errors():
             async with self._channel.request(method, Cardinality.UNARY_STREAM, Empty, reply_type) as call:
@@ -109,9 +109,9 @@ class PluginChannel:
             raise PluginCallRejected(self._name, error.status.value, error.message or error.status.name) from None
         except _MessageTooLarge:
             raise PluginFailed(self._name, f"the response is larger than {MESSAGE_BYTES_MAX >> 20} MiB") from None
-        except (OSError, StreamTerminatedError, ProtocolError, h2.exceptions.H2Error):
+        except OSError, StreamTerminatedError, ProtocolError, h2.exceptions.H2Error:
             raise PluginFailed(self._name, "the connection was lost; see the server's log") from None
-        except (ValueError, AssertionError, NotImplementedError):  # grpclib: a truncated or a compressed message
+        except ValueError, AssertionError, NotImplementedError:  # grpclib: a truncated or a compressed message
             raise PluginFailed(self._name, "the response is not a valid message") from None
 
 
@@ -155,7 +155,7 @@ async def _serve_call(handle: Callable[[Any], Awaitable[object]], stream: Any) -
     _limit_message_size(stream)
     try:
         message = await stream.recv_message()
-    except (_MessageTooLarge, ProtobufInvalid, AssertionError, NotImplementedError):
+    except _MessageTooLarge, ProtobufInvalid, AssertionError, NotImplementedError:
         message = None
     if message is None:
         raise GRPCError(Status.INVALID_ARGUMENT, "the message is invalid or too large")

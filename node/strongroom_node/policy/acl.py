@@ -70,7 +70,7 @@ _HELP_DECISION: Final = Decision(allowed=True)
 _NOT_ALLOWED: Final = Decision(allowed=False)
 _NO_DATA: Final[dict[str, Any]] = {}
 _NO_FIELDS: Final[dict[str, Field]] = {}
-_NO_CONDITIONAL_ACLS: Final[dict[str, "ACL"]] = {}
+_NO_CONDITIONAL_ACLS: Final[dict[str, ACL]] = {}
 _EMPTY_TABLE: Final = RuleTable(())
 
 
@@ -108,8 +108,8 @@ class ACL:
         denials: tuple[WildcardDenial, ...] = (),
         *,
         is_root: bool = False,
-        conditional: Mapping[str, "ACL"] = _NO_CONDITIONAL_ACLS,
-        exemptions: "ACL | None" = None,
+        conditional: Mapping[str, ACL] = _NO_CONDITIONAL_ACLS,
+        exemptions: ACL | None = None,
     ) -> None:
         """Combine the tables. `conditional` has the ACL of each policy with conditions, `exemptions` of `default`."""
         self.is_root = is_root
@@ -157,7 +157,7 @@ class ACL:
         """Return the estimated memory of all rules."""
         return self._shared.size_bytes + self.own_bytes
 
-    def with_canonical_names(self, canonicalizer: PathCanonicalizer) -> "ACL":
+    def with_canonical_names(self, canonicalizer: PathCanonicalizer) -> ACL:
         """Return an ACL in which the names in rule paths are normalized, for example by lowercasing a username.
 
         Check requests against that ACL with their full path, normalized by the same canonicalizer.
@@ -171,14 +171,14 @@ class ACL:
             return self
         return self.cache_canonical_acl(canonicalizer, self.compile_canonical(canonicalizer))
 
-    def list_acls_slow_to_compile(self, canonicalizer: PathCanonicalizer) -> list[tuple["ACL", PathCanonicalizer]]:
+    def list_acls_slow_to_compile(self, canonicalizer: PathCanonicalizer) -> list[tuple[ACL, PathCanonicalizer]]:
         """Return the ACLs and canonicalizers whose compilation would block the event loop for too long."""
         if canonicalizer in self._canonical_acls:
             return []
         size_bytes = self.own_bytes if canonicalizer in self._shared.canonical_tables else self.size_bytes
         return [(self, canonicalizer)] if size_bytes > INLINE_COMPILE_BYTES_MAX else []
 
-    def compile_canonical(self, canonicalizer: PathCanonicalizer) -> "ACL":
+    def compile_canonical(self, canonicalizer: PathCanonicalizer) -> ACL:
         """Compile the ACL with canonical names without caching anything, so that a thread can do it."""
         policies = (*self._shared.conditional, *self._own.conditional)
         shared = self._shared.canonical_tables.get(canonicalizer)
@@ -192,9 +192,9 @@ class ACL:
         )
         return _build_acl(shared, own, tuple(denials))
 
-    def cache_canonical_acl(self, canonicalizer: PathCanonicalizer, acl: "ACL") -> "ACL":
+    def cache_canonical_acl(self, canonicalizer: PathCanonicalizer, acl: ACL) -> ACL:
         """Cache the result of `compile_canonical`, and return it."""
-        shared = acl._shared  # noqa: SLF001 -- same class
+        shared = acl._shared
         if self.on_growth is not None:
             is_shared = self._shared.canonical_tables.get(canonicalizer) is shared
             self.on_growth(acl.own_bytes if is_shared else acl.size_bytes)
@@ -271,7 +271,7 @@ class ACL:
         return list(permissions)
 
     def _find_policy_permissions(
-        self, acls: Mapping[str, "ACL"], operation: Operation, path: str
+        self, acls: Mapping[str, ACL], operation: Operation, path: str
     ) -> Iterator[tuple[str, Permission]]:
         """Yield the deciding permission of each policy, unless a more specific rule of `default` exempts the path."""
         path = path.lstrip("/")
@@ -280,7 +280,7 @@ class ACL:
         for policy, acl in acls.items():
             matches = [acl._match_rule(each) for each in paths]  # noqa: SLF001 -- same class
             if any(matches):
-                entries = list(map(_choose_specific_rule, matches, exemptions))
+                entries = list(map(_choose_specific_rule, matches, exemptions, strict=False))
                 entry = _choose_list_rule(*entries) if len(entries) > 1 else entries[0]
                 if entry is not None and any(entry is match for match in matches):
                     yield policy, entry[1]
@@ -315,7 +315,7 @@ class ACL:
         )
 
     @property
-    def home_acl(self) -> "ACL":
+    def home_acl(self) -> ACL:
         """Return the caller's ACL in the namespace that issued its token."""
         return self
 

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from strongroom_node.policy.acl import ACL, PolicySet, estimate_parsed_bytes
 from strongroom_node.policy.limits import POLICIES, POLICY_SETS_BYTES_MAX, describe_memory_excess, get_bytes_max
@@ -17,8 +17,6 @@ from strongroom_node.policy.rules import DEFAULT_SETTINGS, Policy, PolicySetting
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_storage.cache_budget import CacheBudget
-
-T = TypeVar("T")
 
 LOOKUPS_BYTES_MAX: Final = 64 << 20
 """The memory budget for cached results that are cheap to recompute.
@@ -44,7 +42,7 @@ _NAME_BYTES: Final = 150
 class Offload(Protocol):
     """Runs blocking work on a thread."""
 
-    def __call__(self, work: Callable[..., T], /, *args: Any) -> Awaitable[T]:
+    def __call__[T](self, work: Callable[..., T], /, *args: Any) -> Awaitable[T]:
         """Return the result of `work(*args)`."""
 
 

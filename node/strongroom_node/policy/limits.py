@@ -5,7 +5,7 @@ in `docs/reference/limits.md` has the same rows, which a test checks.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from strongroom_node.policy.rules import Factor, PathRule, Policy
 from strongroom_storage.cache_budget import TENANT_SHARE
@@ -122,7 +122,7 @@ LIMITS: Final = (
     EVENT_TYPES,
 )
 
-Counts: TypeAlias = tuple[int, ...]
+type Counts = tuple[int, ...]
 """One count for each row of `LIMITS`."""
 
 
@@ -139,7 +139,7 @@ def add_counts(counts_by_namespace: Iterable[Counts]) -> Counts:
 
 def describe_excess(counts: Counts) -> str:
     """Return the reason to reject policies with these counts, or "" if they are within all limits."""
-    return next(filter(None, map(Limit.describe_excess, LIMITS, counts)), "")
+    return next(filter(None, map(Limit.describe_excess, LIMITS, counts, strict=False)), "")
 
 
 def get_bytes_max(tenant: str) -> int:

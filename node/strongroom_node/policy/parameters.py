@@ -358,7 +358,7 @@ def _is_equal(value: Any, pattern: Any) -> bool:
     if isinstance(pattern, bool) or isinstance(value, bool):
         return pattern is value
     if isinstance(pattern, list) and isinstance(value, list):
-        return len(pattern) == len(value) and all(map(_is_equal, value, pattern))
+        return len(pattern) == len(value) and all(map(_is_equal, value, pattern, strict=False))
     if isinstance(pattern, dict) and isinstance(value, dict):
         return pattern.keys() == value.keys() and all(_is_equal(value[name], pattern[name]) for name in pattern)
     return bool(pattern == value)

@@ -56,7 +56,7 @@ def decode_policy_text(text: str) -> str:
     """Return the policy text of a request, decoded if the entire text is base64."""
     try:
         return base64.b64decode("".join(text.split("\n")).replace("\r", ""), validate=True).decode() or text
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return text
 
 
@@ -272,5 +272,5 @@ def _parse_expiration(body: hcl.ObjectValue) -> float:
     text = _parse_string(body.find("expiration"), "expiration")
     try:
         return parse_time(text) if text else 0.0
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise _ParseError("invalid expiration time: could not parse string as date and time") from None

@@ -113,7 +113,7 @@ class Permission:
     expires_at: float = math.inf
     """Unix time at which the first of the other rules expires."""
 
-    def copy(self) -> "Permission":
+    def copy(self) -> Permission:
         """Return a copy into which more rules can be merged."""
         return replace(
             self,
@@ -247,7 +247,7 @@ class Permission:
             return not any(name.lower() == "limit" for name in self.required_parameters)
         try:
             return limit == "max" or 0 < int(limit) <= self.page_limit
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return False
 
     def describe(self) -> dict[str, Any]:

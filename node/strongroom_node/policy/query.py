@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import zip_longest
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
@@ -15,8 +15,6 @@ from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import LISTS, Operation
-
-T = TypeVar("T")
 
 _DUMMY_RULE: Final = PathRule("", capability.READ)
 
@@ -36,7 +34,7 @@ class Query:
     fields: Mapping[str, Field] = field(default_factory=dict, repr=False)
     needs_sudo: bool = False
     canonicalizer: PathCanonicalizer | None = None
-    equivalents: tuple["Query", ...] = ()
+    equivalents: tuple[Query, ...] = ()
     """The ordinary requests with the same effect, each with one operation."""
     has_unknown_parameters: bool = False
     """Whether any constraint on parameters or wrapping rejects the request, because it cannot be checked."""
@@ -165,7 +163,9 @@ def add_equivalent_conditions(acl: ACL, query: Query, decision: Decision) -> Dec
     return decision
 
 
-def _merge(conditions: tuple[T, ...], namespaces: tuple[Namespace, ...]) -> tuple[tuple[T, ...], tuple[Namespace, ...]]:
+def _merge[T](
+    conditions: tuple[T, ...], namespaces: tuple[Namespace, ...]
+) -> tuple[tuple[T, ...], tuple[Namespace, ...]]:
     """Remove duplicates from conditions and their namespaces, of which there are as many or none."""
     pairs = dict.fromkeys(zip_longest(conditions, namespaces))
     return tuple(pair[0] for pair in pairs), tuple(pair[1] for pair in pairs if namespaces)

@@ -2,16 +2,16 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from strongroom_node.policy.capability import DENY
 
-ParameterValues: TypeAlias = Mapping[str, Sequence[Any]]
+type ParameterValues = Mapping[str, Sequence[Any]]
 """Allowed or denied values by lowercase parameter name. An empty list means any value."""
 
 _NO_PARAMETERS: Final[ParameterValues] = {}
 
-ResolvedRule: TypeAlias = tuple[str, str, "PathRule"]
+type ResolvedRule = tuple[str, str, "PathRule"]
 """The policy name, the path with its templates rendered, and the rule."""
 
 

@@ -29,7 +29,7 @@ def format_rule(path: str, capabilities: int, constraints: Permission, expires_a
 def _format_expiration(expires_at: float) -> str:
     try:
         return datetime.fromtimestamp(expires_at, UTC).isoformat().replace("+00:00", "Z")
-    except (ValueError, OverflowError, OSError):  # given as Unix seconds, beyond the year 9999
+    except ValueError, OverflowError, OSError:  # given as Unix seconds, beyond the year 9999
         return str(int(expires_at)) if math.isfinite(expires_at) else "9999-12-31T23:59:59Z"
 
 

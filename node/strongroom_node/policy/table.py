@@ -47,7 +47,7 @@ class RuleTable:
         "size_bytes",
     )
 
-    def __init__(self, rules: Iterable[ResolvedRule], now: float = 0.0, base: "RuleTable | None" = None) -> None:
+    def __init__(self, rules: Iterable[ResolvedRule], now: float = 0.0, base: RuleTable | None = None) -> None:
         """Compile the rules that have not expired at `now` (Unix seconds)."""
         self.expires_at: float = 0.0
         """Unix time at which the first rule expires and the table must be rebuilt; 0 for never."""
@@ -94,7 +94,7 @@ class RuleTable:
         self.size_bytes += sum(permission.estimate_bytes() for permission in self._patterns.values())
         self.size_bytes += 0 if self._segments is None else self._segments.size_bytes
 
-    def compile_conditional_tables(self, policies: Collection[str], base: "RuleTable | None" = None) -> "RuleTable":
+    def compile_conditional_tables(self, policies: Collection[str], base: RuleTable | None = None) -> RuleTable:
         """Compile a separate table for each of these policies that has rules here, and return this table.
 
         `policies` come from `list_conditional_policies`.
@@ -106,7 +106,7 @@ class RuleTable:
         self.size_bytes += sum(table.size_bytes for table in self.conditional.values())
         return self
 
-    def compile_canonical(self, canonicalizer: PathCanonicalizer, base: "RuleTable | None" = None) -> "RuleTable":
+    def compile_canonical(self, canonicalizer: PathCanonicalizer, base: RuleTable | None = None) -> RuleTable:
         """Compile the rules that `canonicalizer` may apply to, with canonicalized patterns.
 
         For example, a case-insensitive username gets one spelling. Patterns that become equal are merged.

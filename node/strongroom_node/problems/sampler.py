@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Mapping
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from strongroom_node.problems.monitor import SAMPLE_TIMEOUT_SECONDS
 from strongroom_storage.daemon_pool import DaemonPool
@@ -11,11 +11,8 @@ from strongroom_storage.daemon_pool import DaemonPool
 STALL_SECONDS: Final = 5.0
 """A measurement that runs this long is stalled. A busy machine can miss one sampler's timeout."""
 
-Target = TypeVar("Target")
-Result = TypeVar("Result")
 
-
-class ThreadSampler(Generic[Target, Result]):
+class ThreadSampler[Target, Result]:
     """Runs one measurement at a time. `measure` must not raise. `results` has the latest ones by name."""
 
     def __init__(self, measure: Callable[[Target], Result]) -> None:

@@ -12,7 +12,7 @@ def is_journal(stream: TextIO) -> bool:
         return False
     try:
         status = os.fstat(stream.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return identity == f"{status.st_dev}:{status.st_ino}"
 

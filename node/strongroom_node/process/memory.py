@@ -64,12 +64,12 @@ def _read_inherited_bytes(directory: Path) -> int:
     try:
         fields = (directory / "memory.stat").read_text().split()
         return max(0, int(fields[fields.index("hierarchical_memory_limit") + 1]))
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return 0
 
 
 def _read_bytes(file: Path) -> int:
     try:
         return max(0, int(file.read_text()))
-    except (OSError, ValueError):  # no limit: "max", or no such file
+    except OSError, ValueError:  # no limit: "max", or no such file
         return 0

@@ -43,7 +43,7 @@ class ScratchDirectory:
         self._stores: list[BufferedStore] = []
         self._accesses = 0
 
-    def create_store(self, name: str = "") -> "BufferedStore":
+    def create_store(self, name: str = "") -> BufferedStore:
         """Create an empty store, or open the one in the subdirectory `name`. Raises StoreFull."""
         store = BufferedStore(self, self.path / (name or f"store-{len(self._stores)}"))
         self._stores.append(store)

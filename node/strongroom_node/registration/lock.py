@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Container
 from contextlib import suppress
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote
 
 import msgspec
@@ -39,7 +39,6 @@ LOCK_FLAGS: Final = 0x2DDCCBC058A50C18
 Vault never locks a key that has other flags. Each write overwrites the key's flags, so each write sends this value.
 """
 
-T = TypeVar("T")
 
 _log = structlog.get_logger("core.ha")
 
@@ -79,7 +78,7 @@ def is_predecessor(value: bytes, own: LockHolder, observed_leaders: Container[tu
     return is_member and holder.cluster_id == own.cluster_id and holder.term <= own.term
 
 
-def _decode_response(response_body: bytes, response_type: type[T]) -> T:
+def _decode_response[T](response_body: bytes, response_type: type[T]) -> T:
     """Decode a response. Raises ConsulRequestFailed if it is not from Consul, such as a proxy's error page."""
     try:
         return msgspec.json.decode(response_body, type=response_type)

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.table import MountTable
@@ -18,8 +18,6 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import FLAGS_OFFSET
 from strongroom_storage.scope import Scope
 from strongroom_storage.view import StorageView
-
-T = TypeVar("T")
 
 _PAGE_KEYS: Final = 500
 """Keys that are compared between two yields to the event loop, in about a millisecond."""
@@ -56,7 +54,7 @@ class Comparison:
         """Return the view of the current state."""
         return self.current_barrier.view(self.prefix)
 
-    def narrow(self, directory: str) -> "Comparison":
+    def narrow(self, directory: str) -> Comparison:
         """Return the comparison of a directory, which ends with a slash."""
         return replace(self, prefix=self.prefix + directory)
 
@@ -79,7 +77,7 @@ class Comparison:
             cursor = keys[-1] + b"\x00"
             await asyncio.sleep(0)
 
-    async def iter_changed(self, decode: Callable[[bytes], T]) -> AsyncIterator[tuple[str, T, T]]:
+    async def iter_changed[T](self, decode: Callable[[bytes], T]) -> AsyncIterator[tuple[str, T, T]]:
         """Yield the key, the restored and the current value of each record that both states have, if these differ."""
         async for key, restored_payload, current_payload in self.iter_differences():
             if restored_payload and current_payload:
@@ -140,7 +138,7 @@ class NamespaceComparison:
         mount = self.current_mounts.get_by_accessor(accessor)
         return mount is not None and not mount.tainted
 
-    def iter_mounts(self) -> Iterator["MountComparison"]:
+    def iter_mounts(self) -> Iterator[MountComparison]:
         """Yield the restored mounts of built-in types. The records of an external plugin are opaque."""
         trashed = {entry.mount.accessor for entry in self.current_mounts.trash.list_entries() if entry.expires_at}
         restored_trash = (entry.mount for entry in self.restored.mounts.trash.list_entries())

@@ -93,7 +93,7 @@ def _select_used_terms(store: Backend, keyring: Keyring) -> Keyring | None:
                 if is_encrypted and (term := read_frame_term(record, BODY_OFFSET)) not in used_terms:
                     open_frame(ciphers[term], key, record, BODY_OFFSET)
                     used_terms.add(term)
-    except (FrameInvalid, KeyError):
+    except FrameInvalid, KeyError:
         return None
     terms = tuple(term for term in keyring.terms if term.term in used_terms)
     return replace(keyring, terms=terms) if terms else None

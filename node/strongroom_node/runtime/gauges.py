@@ -36,7 +36,7 @@ _DUE_TIME_HEX_DIGITS: Final = 16
 _log = structlog.get_logger("telemetry")
 
 
-def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
+def collect_readings_without_scan(core: Core) -> Iterable[MetricReading]:
     """Yield the readings that need no scan. Only a few are available while the node is sealed."""
     is_sealed = core.components.barrier.is_sealed
     yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
@@ -72,7 +72,7 @@ def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
         yield from _collect_connection_readings(core.components)
 
 
-def _collect_seal_readings(seal_manager: "SealManager") -> Iterator[MetricReading]:
+def _collect_seal_readings(seal_manager: SealManager) -> Iterator[MetricReading]:
     yield MetricReading("seal.unreachable.time", seal_manager.seal_unreachable_seconds * 1000.0)
     yield MetricReading("seal.unsealed_by_recovery_keys", float(seal_manager.is_unsealed_by_recovery_keys))
     try:
@@ -88,7 +88,7 @@ def _collect_seal_readings(seal_manager: "SealManager") -> Iterator[MetricReadin
             yield MetricReading("seal.healthy", float(state.is_healthy), labels)
 
 
-def _collect_connection_readings(components: "Components") -> Iterator[MetricReading]:
+def _collect_connection_readings(components: Components) -> Iterator[MetricReading]:
     """Yield the status of each external system that has been contacted."""
     for connection in components.connections.list_configured_systems(components.router):
         if connection.system.state != "unused":
@@ -99,14 +99,14 @@ def _collect_connection_readings(components: "Components") -> Iterator[MetricRea
             )
 
 
-def _build_connection_labels(connection: "ConfiguredExternalSystem") -> Labels:
+def _build_connection_labels(connection: ConfiguredExternalSystem) -> Labels:
     return (("connection", connection.name), ("mount", connection.mount.path))
 
 
 class UsageCollector:
     """The background task that ends each aggregation interval of the metrics, and refreshes the usage gauges."""
 
-    def __init__(self, core: "Core", metrics: Metrics) -> None:
+    def __init__(self, core: Core, metrics: Metrics) -> None:
         """Set up the task without starting it."""
         self._core = core
         self._metrics = metrics
@@ -207,13 +207,13 @@ class LeaseExpiryHistogram:
             yield MetricReading("expire.leases.by_expiration", count, (("expiring", label),))
 
 
-def count_repairs(core: "Core") -> int:
+def count_repairs(core: Core) -> int:
     """Return how often this process has repaired one of its files, by itself or from another node."""
     checks = core.cluster.replica_checks
     return core.store.local_repair_count + (checks.agent.repairer.repair_count if checks else 0)
 
 
-def _collect_replica_readings(core: "Core") -> Iterator[MetricReading]:
+def _collect_replica_readings(core: Core) -> Iterator[MetricReading]:
     yield MetricReading("replica.unreadable_records", len(core.store.barrier.unreadable.list_keys()))
     checks = core.cluster.replica_checks
     if (backend := core.store.shared_backend) is not None:

@@ -66,7 +66,7 @@ class ClusterJoiner:
     `is_removed` returns whether this node was removed from its cluster.
     """
 
-    def __init__(self, store: RaftStore, seal_manager: "SealManager", is_removed: Callable[[], bool]) -> None:
+    def __init__(self, store: RaftStore, seal_manager: SealManager, is_removed: Callable[[], bool]) -> None:
         self._store = store
         self._seal_manager = seal_manager
         self._is_removed = is_removed

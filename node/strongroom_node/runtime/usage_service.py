@@ -55,7 +55,7 @@ _log = structlog.get_logger("core")
 class UsageService:
     """Flushes the counters of the core process and its workers."""
 
-    def __init__(self, core: "Core", open_usage: OpenUsage) -> None:
+    def __init__(self, core: Core, open_usage: OpenUsage) -> None:
         """Set up the service without starting anything."""
         self._core, self._open_usage = core, open_usage
         self._process_counters = core.components.usage.process_counters
@@ -239,6 +239,6 @@ class UsageService:
 async def _request_flush(peer: Peer) -> bool:
     try:
         response = await peer.send({KIND_FIELD: FLUSH_KIND}, b"", FLUSH_TIMEOUT_SECONDS + 1)
-    except (ForwardRejected, ForwardOutcomeUnknown):
+    except ForwardRejected, ForwardOutcomeUnknown:
         return False
     return response.header.get(KIND_FIELD) == FLUSH_KIND

@@ -17,14 +17,14 @@ configuration. The calls raise:
 """
 
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, rsa
 from cryptography.hazmat.primitives.hashes import HashAlgorithm
 
 from strongroom_node.sdk.errors import BadRequest
 
-ExternalPublicKey: TypeAlias = (
+ExternalPublicKey = (
     rsa.RSAPublicKey
     | ec.EllipticCurvePublicKey
     | ed25519.Ed25519PublicKey

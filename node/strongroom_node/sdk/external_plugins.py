@@ -1,8 +1,6 @@
 """The interface through which an engine runs plugin binaries of the catalog, as the database engine does."""
 
-from typing import Any, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Protocol
 
 
 class PluginChannel(Protocol):
@@ -12,7 +10,7 @@ class PluginChannel(Protocol):
     def is_alive(self) -> bool:
         """Return False after a crash, a reload or `close`. The caller then opens and initializes another instance."""
 
-    async def call(self, method: str, message: Any, reply_type: type[T], *, timeout: float = ...) -> T:  # noqa: ASYNC109  -- sent to the plugin as its deadline
+    async def call[T](self, method: str, message: Any, reply_type: type[T], *, timeout: float = ...) -> T:  # noqa: ASYNC109  -- sent to the plugin as its deadline
         """Call a gRPC method. Raises the errors of `plugin_host/errors.py`."""
 
     async def close(self) -> None:

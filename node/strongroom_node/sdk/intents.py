@@ -32,13 +32,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from types import TracebackType
-from typing import Any, Final, Protocol, Self, TypeVar
+from typing import Any, Final, Protocol, Self
 
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
-
-T = TypeVar("T")
 
 DUE_SECONDS: Final = 60.0
 """The default timeout for replacing an intent with a lease, after which the secret is revoked.
@@ -122,7 +120,7 @@ class Creation:
         self._begin_task = asyncio.ensure_future(self._intent.begin(self._on_begin))
         return self
 
-    async def send(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def send[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Run a call that changes the external system, once the intent is durable and has been checked."""
         await self._begin_task
         await self._intent.check()

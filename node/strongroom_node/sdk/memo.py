@@ -5,13 +5,10 @@
 
 from collections.abc import Callable
 from functools import wraps
-from typing import Final, TypeVar, TypeVarTuple
+from typing import Final
 
 from strongroom_node.process import memo_budget
 from strongroom_node.sdk.namespace import get_tenant_id
-
-Arguments = TypeVarTuple("Arguments")
-T = TypeVar("T")
 
 RESULTS_BYTES_MAX: Final = memo_budget.RESULTS_BYTES_MAX
 """The memory budget that all memoized functions share."""
@@ -21,7 +18,7 @@ _BYTES_PER_CHARACTER: Final = 16
 """Estimated memory of a result, such as a parsed form or an index, per character of its arguments' `repr`."""
 
 
-def memoize(function: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
+def memoize[*Arguments, T](function: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
     """Cache a function's results by its positional arguments. Callers must not modify a result."""
     results: dict[tuple[*Arguments], T] = {}
 

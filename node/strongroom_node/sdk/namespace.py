@@ -37,7 +37,7 @@ class Namespace:
         """Return the value of `TokenEntry.namespace` for the namespace's own tokens."""
         return self.id if self.path else ""
 
-    def build_relative_path(self, other: "Namespace") -> str:
+    def build_relative_path(self, other: Namespace) -> str:
         """Return the relative path of another namespace, such as `c/` or `../b/`; "" for this one or an ancestor."""
         return "" if self.path.startswith(other.path) else posixpath.relpath("/" + other.path, "/" + self.path) + "/"
 

@@ -184,7 +184,7 @@ class Path:
     With True, a handler must call `system.require_no_takeover_hold` before it stores anything that leads to an
     external change.
     None means False in an engine that `has_external_systems`, and True in any other."""
-    resolve_declaration: Callable[[Any, Request], Awaitable["Path"]] | None = None
+    resolve_declaration: Callable[[Any, Request], Awaitable[Path]] | None = None
     """Returns the actual `Path` before authentication, for an engine whose paths are known only at run time."""
     query_exists: Callable[[Any, Request], Awaitable[bool]] | None = None
     """Replaces `exists` for a check that must be awaited."""

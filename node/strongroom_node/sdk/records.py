@@ -40,7 +40,7 @@ from dataclasses import dataclass
 from functools import partial
 from operator import attrgetter
 from types import UnionType
-from typing import Any, Final, Generic, TypeVar, Unpack
+from typing import Any, Final, Unpack
 
 import msgspec
 
@@ -54,12 +54,9 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-T = TypeVar("T")
-Struct = TypeVar("Struct", bound=msgspec.Struct)
-
-RecordBuilder = Callable[[T | None, Request], T]
+type RecordBuilder[T] = Callable[[T | None, Request], T]
 """Computes the new record from the previous one and the request, without side effects. Raises BadRequest."""
-OnChange = Callable[[Transaction, str, T | None, T | None], None]
+type OnChange[T] = Callable[[Transaction, str, T | None, T | None], None]
 """Receives the key and the old and new records (None if absent). Raises BadRequest to veto the change."""
 
 ROLES_MAX: Final = 10_000
@@ -68,7 +65,7 @@ ROLES_MAX: Final = 10_000
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-class Records(Generic[T]):
+class Records[T]:
     """One record type under a storage prefix. A `prefix` without a trailing slash is the key of a singleton record."""
 
     def __init__(
@@ -121,7 +118,7 @@ class Records(Generic[T]):
         else:
             tx.put(self.prefix + key, self._encode(after))
 
-    def names(self, source: StorageView | Transaction, after: str = "", limit: int = -1) -> "list[str]":
+    def names(self, source: StorageView | Transaction, after: str = "", limit: int = -1) -> list[str]:
         """Return the sorted names that follow `after`, at most `limit` of them (-1 for all)."""
         if self._name_of is None:
             page = source.list_page(self.prefix, after, limit)
@@ -152,7 +149,7 @@ class Records(Generic[T]):
         """Return the storage key of the record that a URL names, for `Path.locate_record`. Raises UnsupportedPath."""
         return self.prefix + (self._key(captures[self._field]) if self.prefix.endswith("/") else "")
 
-    def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> "list[str]":
+    def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> list[str]:
         """Return the stored keys that equal `key` or differ from it only in the form of a Greek lowercase sigma.
 
         `key` comes first if it is stored. If no such key is stored, return `[key]`.
@@ -284,7 +281,7 @@ class Records(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class RecordCheck(Generic[T]):
+class RecordCheck[T]:
     """A validation that every write of a record type passes. `operator health` lists the stored records that fail it.
 
     `path` is the API path within the mount, up to the record's name. `validate` is the function that the write calls.
@@ -325,7 +322,7 @@ def with_whole_seconds(data: dict[str, Any]) -> dict[str, Any]:
     return {name: int(value) if isinstance(value, float) else value for name, value in data.items()}
 
 
-def apply_request_fields(record: Struct, request: Request, **changes: Any) -> Struct:
+def apply_request_fields[Struct: msgspec.Struct](record: Struct, request: Request, **changes: Any) -> Struct:
     """Return a copy of the record, updated from the request fields that match its field names, then from `changes`."""
     request_values = {name: value for name, value in request.fields.items() if name in record.__struct_fields__}
     tuple_values = {name: tuple(value) for name, value in request_values.items() if isinstance(value, list)}

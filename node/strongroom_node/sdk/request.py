@@ -132,11 +132,11 @@ class Request(Call):
 
     resolved_namespace: Namespace = ROOT_NAMESPACE
     """The namespace that handles the request. Once it is set, `path` is relative to it."""
-    mount: "Mount | None" = None
-    declaration: "Path | None" = None
+    mount: Mount | None = None
+    declaration: Path | None = None
     relative: str = ""
     fields: dict[str, Any] = {}
-    auth: "TokenEntry | None" = None
+    auth: TokenEntry | None = None
     identity_policies: tuple[str, ...] = ()
     is_allowed: bool | None = None
     """The result of the policy check; None before the check."""
@@ -172,7 +172,7 @@ class Request(Call):
     """
     uses_all_data: bool = False
     """Set by a handler that passed undeclared fields on to an external plugin, so that they cause no warning."""
-    operation_token: "TokenEntry | None" = None
+    operation_token: TokenEntry | None = None
     """On a secondary site: the entry of `token`, if that is the DR operation token and is valid for the path."""
     lease: LeaseTerms | None = None
     """For RENEW and REVOKE of a secret: its lease."""
@@ -182,7 +182,7 @@ class Request(Call):
     """State of the approval step, for a request that needs approval or that runs an approved one."""
     is_inline_login: bool = False
     """Whether this is an inline authentication: a login that was sent in the headers of another request."""
-    inline_entry: "TokenEntry | None" = None
+    inline_entry: TokenEntry | None = None
     """The token that an inline login created. It then authenticates the request that carried the login."""
     has_sudo: bool = False
     """Whether the policy check found `sudo` on the path, for a handler that needs it only for some writes."""

@@ -108,7 +108,7 @@ class EncodedResponse(msgspec.Struct, frozen=True):
     headers: Mapping[str, str] | None = None
     pieces: ChunkedBody | None = None
 
-    def with_headers(self, headers: Mapping[str, str]) -> "EncodedResponse":
+    def with_headers(self, headers: Mapping[str, str]) -> EncodedResponse:
         """Return a copy with additional headers. Existing headers take precedence."""
         return EncodedResponse(
             self.status, self.body, self.content_type, {**headers, **(self.headers or {})}, self.pieces

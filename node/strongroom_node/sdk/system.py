@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.external_plugins import ExternalPlugins
@@ -17,7 +17,6 @@ from strongroom_storage.view import StorageView
 if TYPE_CHECKING:
     from strongroom_node.sdk.external_keys import ExternalKeys
 
-T = TypeVar("T")
 
 EVENT_BYTES_MAX: Final = 4096
 """Limit on an event's type, metadata, entity IDs and note together. It bounds the size of the event log."""
@@ -59,7 +58,7 @@ class SystemView(Protocol):
         """Return the sender of the mount's events."""
 
     @property
-    def external_keys(self) -> "ExternalKeys":
+    def external_keys(self) -> ExternalKeys:
         """Return the keys in HSMs and KMSs that the mount has a grant for. See `sdk/external_keys.py`."""
 
     def require_host_identity(self, advice: str) -> None:
@@ -90,10 +89,10 @@ class SystemView(Protocol):
     def undo_window(self) -> float:
         """Return for how many seconds removed data must stay restorable; 0 if removal is final."""
 
-    def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+    def run_blocking[T](self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run milliseconds of work, such as signing, in a thread. May raise Unavailable under overload."""
 
-    def run_long(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+    def run_long[T](self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run slow work, such as RSA key generation, like `run_blocking`, but without delaying short work."""
 
     def generate_password(self, policy: str) -> str:

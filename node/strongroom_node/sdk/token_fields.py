@@ -95,7 +95,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         display_policies = self.policies_as_given
         return display_policies if sanitize_policies(display_policies) == self.policies else self.policies
 
-    def with_policies(self, policies: Iterable[str]) -> "TokenParams":
+    def with_policies(self, policies: Iterable[str]) -> TokenParams:
         """Return a copy with additional policies."""
         return msgspec.structs.replace(self, policies=tuple(dict.fromkeys([*policies, *self.policies])))
 

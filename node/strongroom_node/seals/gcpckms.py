@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import structlog
@@ -30,8 +30,6 @@ from strongroom_node.seals.registry import SealType
 from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
-
-T = TypeVar("T")
 
 KIND: Final = "gcpckms"
 KMS: Final = "https://cloudkms.googleapis.com/v1"
@@ -105,7 +103,7 @@ class CloudKMSKeyService:
             raise SealUnavailable(_CORRUPTED_MESSAGE)
         return response.plaintext
 
-    async def _call_kms(
+    async def _call_kms[T](
         self, method: str, fields: Mapping[str, str], additional_data: bytes, response_type: type[T]
     ) -> T:
         url = f"{KMS}/{self._key_name}:{method}"

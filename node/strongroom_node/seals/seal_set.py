@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.copies import MULTISEAL_TYPE, SealCopy, decode_copies, is_copy_list
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal, SealHealth
-
-T = TypeVar("T")
 
 NEXT_SEAL_DELAY_SECONDS: Final = 2.0
 """How long a seal may take before the next one is tried too. A healthy KMS responds in milliseconds."""
@@ -94,7 +92,9 @@ def read_copies(seal: Seal, record: bytes) -> tuple[SealCopy, ...]:
     return tuple(SealCopy("", kind, record) for kind in {member.seal.kind for member in list_members(seal)})
 
 
-async def unwrap_any_copy(seal: Seal, copies: Sequence[SealCopy], unwrap: Callable[[Seal, bytes], Awaitable[T]]) -> T:
+async def unwrap_any_copy[T](
+    seal: Seal, copies: Sequence[SealCopy], unwrap: Callable[[Seal, bytes], Awaitable[T]]
+) -> T:
     """Return the result of `unwrap` for the first seal that succeeds on a copy. Raises SealError.
 
     Seals are tried by priority. The next one starts when a seal fails, or after `NEXT_SEAL_DELAY_SECONDS`.
@@ -137,7 +137,7 @@ def combine_errors(errors_by_name: dict[str, BaseException]) -> BaseException:
     return UnwrapFailed(message) if all(isinstance(error, UnwrapFailed) for error in errors) else SealRefused(message)
 
 
-async def _unwrap_with_member(
+async def _unwrap_with_member[T](
     member: NamedSeal, copies: Sequence[SealCopy], unwrap: Callable[[Seal, bytes], Awaitable[T]]
 ) -> T:
     errors: list[SealError] = []

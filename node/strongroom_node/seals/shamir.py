@@ -22,7 +22,7 @@ class ShamirSeal:
     def __init__(self, key: SecretBytes | None = None) -> None:
         self._key = key
 
-    def with_key(self, unseal_key: bytes) -> "ShamirSeal":
+    def with_key(self, unseal_key: bytes) -> ShamirSeal:
         """Return a seal with the key reconstructed from the shares. Raises UnwrapFailed if its length is wrong."""
         if len(unseal_key) != KEY_BYTES:
             raise UnwrapFailed(f"the unseal key must be {KEY_BYTES} bytes")

@@ -41,6 +41,6 @@ def _read_quota_cores(files: tuple[Path, ...]) -> int:
     """Convert a quota to cores, rounded up. Without a quota, return more cores than any machine has."""
     try:
         quota, period = (int(part) for file in files for part in file.read_text().split())
-    except (OSError, ValueError):  # no quota: "max", or no such file
+    except OSError, ValueError:  # no quota: "max", or no such file
         return _UNLIMITED_CORES
     return max(1, math.ceil(quota / period)) if quota > 0 and period > 0 else _UNLIMITED_CORES

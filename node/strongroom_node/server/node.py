@@ -135,7 +135,7 @@ class ServerNode:
         plan: ServerPlan,
         log: ServerLog,
         root_token: str,
-        evaluator: "ValueEvaluator | None" = None,
+        evaluator: ValueEvaluator | None = None,
     ) -> None:
         """Open the store and build the core. Raises StorageError.
 

@@ -182,7 +182,7 @@ def _report_result(node: ServerNode) -> int:
     return 0
 
 
-async def _check_initialize_stanzas(plan: ServerPlan) -> "ValueEvaluator | None":
+async def _check_initialize_stanzas(plan: ServerPlan) -> ValueEvaluator | None:
     if not plan.config.initialize:
         return None
     from strongroom_node.server.self_init.polling import precheck_stanzas  # noqa: PLC0415 -- rarely needed

@@ -7,7 +7,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import lru_cache
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -23,8 +23,6 @@ from strongroom_node.sites.messages import SiteStatus
 from strongroom_node.sites.state import SiteStore
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.codec import pack
-
-T = TypeVar("T")
 
 LINKS_MAX: Final = 16
 """Maximum number of secondary sites.
@@ -199,6 +197,6 @@ def hash_keyring(keyring: Keyring) -> bytes:
     return hashlib.sha256(pack([[[term.term, term.key.reveal()] for term in keyring.terms], settings])).digest()
 
 
-async def run_in_thread_if_large(size_bytes: int, function: Callable[[], T]) -> T:
+async def run_in_thread_if_large[T](size_bytes: int, function: Callable[[], T]) -> T:
     """Run cryptographic work on a message: inline if the message is small, and otherwise on a thread."""
     return function() if size_bytes <= _INLINE_BYTES_MAX else await asyncio.to_thread(function)

@@ -4,7 +4,7 @@ import asyncio
 import ssl
 import time
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import msgpack
@@ -33,8 +33,6 @@ from strongroom_node.sites.messages import (
 from strongroom_node.sites.state import Link
 from strongroom_storage.crypto.aead import KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
-
-T = TypeVar("T")
 
 REQUEST_TIMEOUT_SECONDS: Final = 10.0
 """Default timeout per address: enough for an election at the other site, and then 1 MiB at 2 Mbit/s."""
@@ -71,7 +69,7 @@ class LinkClient:
         self._sessions: dict[bytes, LinkSession] = {}
         self._tls_contexts: dict[str, ssl.SSLContext] = {}
 
-    async def call(
+    async def call[T](
         self, link: Link, body: RequestBody, response_type: type[T], timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
     ) -> tuple[T, SiteStatus]:
         """Send a request to the first address that responds, and return the response with the other site's status.

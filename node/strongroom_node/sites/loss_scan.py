@@ -9,7 +9,7 @@ import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -39,8 +39,6 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.entry import FLAGS_OFFSET, read_record_index
 
-T = TypeVar("T")
-
 _READ_BYTES_MAX: Final = 256 << 10
 _CERTIFICATE_REVOCATION_KEY: Final = re.compile(r"logical/([^/]+)/revoked/([^/]+)")
 _ISSUER_KEY: Final = re.compile(r"logical/([^/]+)/issuer/([^/]+)")
@@ -51,7 +49,7 @@ _SLICE_KEYS: Final = 500
 """Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
 
 
-async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
+async def iter_yielding[T](items: Iterable[T]) -> AsyncIterator[T]:
     """Iterate over many items, and let other tasks run between slices of them."""
     remaining = iter(items)
     while batch := list(islice(remaining, _SLICE_KEYS)):

@@ -196,7 +196,7 @@ def decode_token(text: str) -> ActivationToken:
     try:
         data = base64.b64decode(compact.removeprefix(_TOKEN_PREFIX) + "=" * (-len(compact) % 4), b"-_", validate=True)
         token = msgpack.decode(data, type=ActivationToken)
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         token = None
     if token is None or len(token.public_keys) != LINK_KEYS_BYTES:
         raise BadRequest("token is not an activation token: use wrap_info.token from primary/secondary-token")

@@ -77,7 +77,7 @@ async def demote(context: SiteContext) -> None:
     _log.warning("primary demoted")
 
 
-async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiver", *, is_forced: bool) -> LossReport:
+async def promote(context: SiteContext, client: LinkClient, receiver: LogReceiver, *, is_forced: bool) -> LossReport:
     """Make this secondary the primary of a new timeline, and return a report of lost writes. Raises BadRequest."""
     store = context.store
     _require_promotable(context, store.read_latest(), is_forced=is_forced)
@@ -125,7 +125,7 @@ def _require_promotable(context: SiteContext, state: SiteState, *, is_forced: bo
         )
 
 
-async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogReceiver", *, is_forced: bool) -> bool:
+async def _catch_up(context: SiteContext, client: LinkClient, receiver: LogReceiver, *, is_forced: bool) -> bool:
     """Pull the primary's remaining writes. Return whether the primary is demoted and this site has all its writes."""
     state = context.store.read_latest()
     link = state.links.get(state.upstream)

@@ -118,7 +118,7 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
         """Return the links whose activation is complete."""
         return [link for link in self.links.values() if link.peer_keys]
 
-    def with_link(self, link: Link) -> "SiteState":
+    def with_link(self, link: Link) -> SiteState:
         """Return a copy with a new or changed link."""
         return replace(self, links={**self.links, link.id: link})
 

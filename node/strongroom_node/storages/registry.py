@@ -29,12 +29,12 @@ BUILTIN: Final = {
 class StorageContext:
     """The arguments for opening a storage."""
 
-    config: "ServerConfig"
+    config: ServerConfig
     directory: Path | None
     """The node's data directory; None if it stores no files."""
     on_failure: Callable[[BaseException], None]
     """Called once, on the event loop, when the storage can no longer be written."""
-    handle_forwarded: "ForwardHandler"
+    handle_forwarded: ForwardHandler
     """Handles requests that other nodes forward."""
     now: Callable[[], float] = time.time
 
@@ -43,8 +43,8 @@ class StorageContext:
 class OpenedStorage:
     """An open storage, and the factory for the core's `ClusterBackend`."""
 
-    store: "NodeStore"
-    create_backend: Callable[["Core", "ForwarderHooks"], "ClusterBackend"]
+    store: NodeStore
+    create_backend: Callable[[Core, ForwarderHooks], ClusterBackend]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class StorageType:
 
     open: Callable[[StorageContext], OpenedStorage]
     """Opens the storage. Raises StorageError, or ConfigInvalid for invalid settings."""
-    build_dialect: Callable[[Mapping[str, Any]], "DatabaseDialect"] | None = None
+    build_dialect: Callable[[Mapping[str, Any]], DatabaseDialect] | None = None
     """Builds the dialect from the stanza's settings, if the storage is a database. Raises ClusterError."""
 
 

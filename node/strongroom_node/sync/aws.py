@@ -32,7 +32,7 @@ _INVALID_CREDENTIALS_CODES: Final = frozenset(
 _INVALID_TAG_CHARACTERS: Final = re.compile(r"[^\w .:/=+@-]")
 
 
-async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> "SecretsManager":
+async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> SecretsManager:
     """Validate the settings and create the client. Raises BadRequest."""
     if bool(settings.get("access_key_id")) != bool(settings.get("secret_access_key")):
         raise BadRequest("access_key_id and secret_access_key must be set together")

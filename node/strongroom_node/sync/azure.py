@@ -20,7 +20,7 @@ TRANSITION_TIMEOUT_SECONDS: Final = 30.0
 _SOFT_DELETED_CODE: Final = "ObjectIsDeletedButRecoverable"
 
 
-async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> "KeyVaultSecrets":
+async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> KeyVaultSecrets:
     """Validate the settings and create the client. Raises BadRequest."""
     cloud = settings.get("cloud", "")
     environment = find_environment("" if cloud == "cloud" else cloud)  # Vault documents "cloud" as the default

@@ -1,9 +1,9 @@
 """The client interface for secret sync destinations, and the per-namespace cache of those clients."""
 
 import sys
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest
@@ -80,9 +80,9 @@ async def create_client(destination: Destination, owner: str, system: SystemView
     """Create a destination's client, without a call to the cloud. Raises BadRequest for invalid settings."""
     module = DESTINATION_TYPES[destination.type].module
     await import_in_thread(module)
-    create: Callable[[Mapping[str, Any], dict[str, str], SystemView], Awaitable[DestinationClient]]
     create = sys.modules[module].create_client
-    return await create(destination.settings, build_tags(destination, owner), system)
+    client: DestinationClient = await create(destination.settings, build_tags(destination, owner), system)
+    return client
 
 
 class ClientCache:

@@ -39,7 +39,7 @@ class _Resource(msgspec.Struct):
     labels: dict[str, str] = {}
 
 
-async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> "SecretManager":
+async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> SecretManager:
     """Validate the settings and create the client. Raises BadRequest."""
     key = None
     if settings.get("credentials"):

@@ -17,7 +17,7 @@ PATHS_MAX = 1000
 """Maximum paths per request."""
 
 
-async def read_token_capabilities(engine: "SystemEngine", request: Request) -> Response:
+async def read_token_capabilities(engine: SystemEngine, request: Request) -> Response:
     """Return the capabilities of the token in the request body."""
     paths = _parse_paths(request)
     token = request.get("token", "")
@@ -29,7 +29,7 @@ async def read_token_capabilities(engine: "SystemEngine", request: Request) -> R
     return await _build_response(engine, entry, paths)
 
 
-async def read_accessor_capabilities(engine: "SystemEngine", request: Request) -> Response:
+async def read_accessor_capabilities(engine: SystemEngine, request: Request) -> Response:
     """Return the capabilities of the token with the given accessor."""
     paths = _parse_paths(request)
     entry = engine.components.tokens.lookup_accessor(request.get("accessor", ""))
@@ -38,7 +38,7 @@ async def read_accessor_capabilities(engine: "SystemEngine", request: Request) -
     return await _build_response(engine, entry, paths)
 
 
-async def read_self_capabilities(engine: "SystemEngine", request: Request) -> Response:
+async def read_self_capabilities(engine: SystemEngine, request: Request) -> Response:
     """Return the capabilities of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
@@ -54,7 +54,7 @@ def _parse_paths(request: Request) -> list[str]:
     return paths
 
 
-async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
+async def _build_response(engine: SystemEngine, entry: TokenEntry, paths: list[str]) -> Response:
     descendants = engine.components.descendants
     data: dict[str, Any] = {}
     async for path in iter_time_sliced(paths):

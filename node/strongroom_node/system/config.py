@@ -27,7 +27,7 @@ CORS_HEADERS = (
 """Headers allowed in every CORS request, in addition to those that the operator configures."""
 
 
-async def read_cors(engine: "SystemEngine", _request: Request) -> Response:
+async def read_cors(engine: SystemEngine, _request: Request) -> Response:
     """Return the CORS settings."""
     cors_settings = engine.components.settings.read("cors")
     if not cors_settings.get("enabled"):
@@ -35,7 +35,7 @@ async def read_cors(engine: "SystemEngine", _request: Request) -> Response:
     return build_top_level_response(cors_settings)
 
 
-async def write_cors(engine: "SystemEngine", request: Request) -> None:
+async def write_cors(engine: SystemEngine, request: Request) -> None:
     """Enable CORS for the given origins."""
     origins = request.get("allowed_origins") or []
     if not origins:
@@ -58,17 +58,17 @@ async def write_cors(engine: "SystemEngine", request: Request) -> None:
     await engine.components.settings.write("cors", cors_settings)
 
 
-async def delete_cors(engine: "SystemEngine", _request: Request) -> None:
+async def delete_cors(engine: SystemEngine, _request: Request) -> None:
     """Disable CORS."""
     await engine.components.settings.write("cors", {})
 
 
-async def list_ui_headers(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_ui_headers(engine: SystemEngine, _request: Request) -> Response | None:
     """List the custom UI headers."""
     return listing(sorted(engine.components.settings.read("ui-headers")))
 
 
-async def read_ui_header(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_ui_header(engine: SystemEngine, request: Request) -> Response | None:
     """Return a custom UI header."""
     headers = engine.components.settings.read("ui-headers")
     values = next(
@@ -80,7 +80,7 @@ async def read_ui_header(engine: "SystemEngine", request: Request) -> Response |
     return Response(data={"values": values} if request.get("multivalue") else {"value": values[0]})
 
 
-async def write_ui_header(engine: "SystemEngine", request: Request) -> Response:
+async def write_ui_header(engine: SystemEngine, request: Request) -> Response:
     """Set a custom UI header."""
     name, values = request.get("header"), request.get("values") or []
     validate_ui_header(name, values)
@@ -98,17 +98,17 @@ def validate_ui_header(name: str, values: list[str]) -> None:
         raise BadRequest("header and values must be printable")
 
 
-async def delete_ui_header(engine: "SystemEngine", request: Request) -> None:
+async def delete_ui_header(engine: SystemEngine, request: Request) -> None:
     """Delete a custom UI header."""
     await engine.components.settings.set("ui-headers", request.get("header"), None)
 
 
-async def list_audited_headers(engine: "SystemEngine", _request: Request) -> Response:
+async def list_audited_headers(engine: SystemEngine, _request: Request) -> Response:
     """Return the request headers that are included in audit records."""
     return build_top_level_response({"headers": engine.components.settings.read("audited-headers")})
 
 
-async def read_audited_header(engine: "SystemEngine", request: Request) -> Response:
+async def read_audited_header(engine: SystemEngine, request: Request) -> Response:
     """Return the settings of an audited request header."""
     name = request.get("header")
     setting: Any = engine.components.settings.read("audited-headers").get(name.lower())
@@ -117,23 +117,23 @@ async def read_audited_header(engine: "SystemEngine", request: Request) -> Respo
     return build_top_level_response({name: setting})
 
 
-async def write_audited_header(engine: "SystemEngine", request: Request) -> None:
+async def write_audited_header(engine: SystemEngine, request: Request) -> None:
     """Enable auditing of a request header."""
     entry = {"hmac": bool(request.get("hmac", False))}
     await engine.components.settings.set("audited-headers", request.get("header").lower(), entry)
 
 
-async def delete_audited_header(engine: "SystemEngine", request: Request) -> None:
+async def delete_audited_header(engine: SystemEngine, request: Request) -> None:
     """Disable auditing of a request header."""
     await engine.components.settings.set("audited-headers", request.get("header"), None)
 
 
-async def read_sanitized_config(engine: "SystemEngine", _request: Request) -> Response:
+async def read_sanitized_config(engine: SystemEngine, _request: Request) -> Response:
     """Return the server configuration without its secrets."""
     return Response(data=engine.components.config.sanitized)
 
 
-async def reload_subsystem(engine: "SystemEngine", request: Request) -> None:
+async def reload_subsystem(engine: SystemEngine, request: Request) -> None:
     """Reload a subsystem's files."""
     if not await engine.core.host.reload(request.get("subsystem")):
         raise NotFound("unknown subsystem")

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def list_connections(engine: "SystemEngine", request: Request) -> Response:
+async def list_connections(engine: SystemEngine, request: Request) -> Response:
     """Return each external system's state, with its queued requests and pending lease revocations as counts."""
     await engine.components.router.load_all_engines()
     authorizer = await engine.components.authorizers.load(request)
@@ -38,7 +38,7 @@ def _is_denied(authorizer: Authorizer, configured: ConfiguredExternalSystem) -> 
     return any(authorizer.is_denied(Operation.READ, spelling) for spelling in {path, path.removesuffix("/")})
 
 
-async def _describe_connection(engine: "SystemEngine", configured: ConfiguredExternalSystem) -> dict[str, Any]:
+async def _describe_connection(engine: SystemEngine, configured: ConfiguredExternalSystem) -> dict[str, Any]:
     system, key = configured.system, build_external_system_key(configured.mount.accessor, configured.name)
     return {
         "mount": configured.mount.path,

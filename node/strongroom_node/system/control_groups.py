@@ -147,7 +147,7 @@ def _find_pending(components: Components, request: Request, tx: Transaction | No
     return pending
 
 
-async def read_request(engine: "SystemEngine", request: Request) -> Response:
+async def read_request(engine: SystemEngine, request: Request) -> Response:
     """Return the state and the safe fields of a request to its requester, an approver, an approval service or root."""
     components = engine.components
     authorizer = await components.authorizers.load(request)
@@ -186,7 +186,7 @@ def _describe_data(components: Components, authorizer: Authorizer, pending: Pend
     return {"request_data": visible_data or None, "request_secret_fields": list(content)}
 
 
-async def list_pending(engine: "SystemEngine", request: Request) -> Response:
+async def list_pending(engine: SystemEngine, request: Request) -> Response:
     """Return the requests that the caller has sent or may approve."""
     components, store = engine.components, engine.components.approvals.store
     reviewer = await _authorize_reviewer(components, request)
@@ -198,7 +198,7 @@ async def list_pending(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"requests": descriptions})
 
 
-async def authorize_request(engine: "SystemEngine", request: Request) -> Response:
+async def authorize_request(engine: SystemEngine, request: Request) -> Response:
     """Record the caller's approval. As in OpenBao, it is ignored if the caller is in no approver group."""
     components, store = engine.components, engine.components.approvals.store
     has_used_passkey = False
@@ -233,7 +233,7 @@ async def authorize_request(engine: "SystemEngine", request: Request) -> Respons
     return Response(data={"approved": is_approved}, warnings=warnings)
 
 
-async def deny_or_withdraw_request(engine: "SystemEngine", request: Request) -> None:
+async def deny_or_withdraw_request(engine: SystemEngine, request: Request) -> None:
     """Deny a request permanently if the caller may approve it, or delete it if the caller has sent it."""
     components, store = engine.components, engine.components.approvals.store
     reason = request.get("reason", "")
@@ -251,18 +251,18 @@ async def deny_or_withdraw_request(engine: "SystemEngine", request: Request) -> 
     await tx.commit()
 
 
-async def read_config(engine: "SystemEngine", _request: Request) -> Response:
+async def read_config(engine: SystemEngine, _request: Request) -> Response:
     """Return the namespace's settings."""
     return Response(data={"max_ttl": int(engine.components.approvals.store.get_config().max_ttl)})
 
 
-async def write_config(engine: "SystemEngine", request: Request) -> None:
+async def write_config(engine: SystemEngine, request: Request) -> None:
     """Set the maximum TTL of new pending requests."""
     if request.has("max_ttl"):
         await engine.components.approvals.store.write_config(ControlGroupConfig(request.get("max_ttl", 0.0)))
 
 
-async def delete_config(engine: "SystemEngine", _request: Request) -> None:
+async def delete_config(engine: SystemEngine, _request: Request) -> None:
     """Restore the default settings."""
     await engine.components.approvals.store.write_config(ControlGroupConfig())
 

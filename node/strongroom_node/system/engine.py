@@ -39,7 +39,7 @@ class SystemEngine(CachingEngine):
     """
 
     def __init__(
-        self, context: MountContext, runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState
+        self, context: MountContext, runtime: NamespaceRuntime, core: Core | None, shared: SharedSystemState
     ) -> None:
         """Set up the engine. `core` is None in a worker process, and in every namespace but root."""
         super().__init__(context)
@@ -62,7 +62,7 @@ class SystemEngine(CachingEngine):
         await self.sync_clients.close()
 
     @property
-    def core(self) -> "Core":
+    def core(self) -> Core:
         """Return the node's core. Raises NotActive in a worker, so that the core process handles the request."""
         if not self.components.namespace.is_root:
             raise RootNamespaceOnly

@@ -44,15 +44,15 @@ _SERVER_FIELDS: Final = ("address", "endpoint", "tls_skip_verify", "tls_ca_cert_
 _REDACTED: Final = "(redacted)"
 
 
-def _get_view(engine: "SystemEngine") -> StorageView:
+def _get_view(engine: SystemEngine) -> StorageView:
     return engine.components.external_keys.view
 
 
-def _get_health_tracker(engine: "SystemEngine", config_name: str) -> ExternalSystem:
+def _get_health_tracker(engine: SystemEngine, config_name: str) -> ExternalSystem:
     return engine.components.connections.get_system(engine.mount, PREFIX + config_name)
 
 
-def _clear_key_errors(engine: "SystemEngine", config_name: str) -> None:
+def _clear_key_errors(engine: SystemEngine, config_name: str) -> None:
     health_tracker = _get_health_tracker(engine, config_name)
     for object_name in health_tracker.list_failed_objects():
         health_tracker.clear_object_error(object_name)
@@ -94,12 +94,12 @@ def _translate_verification_errors() -> Iterator[None]:
         raise BadRequest(f"{error.messages[0]}; verify=false skips this check") from None
 
 
-async def list_configs(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_configs(engine: SystemEngine, request: Request) -> Response | None:
     """List the configurations."""
     return listing(CONFIGS.names(_get_view(engine), *request.page))
 
 
-async def read_config(engine: "SystemEngine", request: Request) -> Response:
+async def read_config(engine: SystemEngine, request: Request) -> Response:
     """Return a configuration without its credentials."""
     config = _require_config(_get_view(engine), request)
     fields = (await load_provider(config.plugin)).config_fields
@@ -107,7 +107,7 @@ async def read_config(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=values | {"plugin": config.plugin})
 
 
-async def write_config(engine: "SystemEngine", request: Request) -> None:
+async def write_config(engine: SystemEngine, request: Request) -> None:
     """Create, replace or patch a configuration."""
     view, name = _get_view(engine), _get_config_name(request)
     before = _require_config(view, request) if request.operation is Operation.PATCH else None
@@ -148,7 +148,7 @@ async def _require_credentials_for_new_address(before: ProviderConfig, after: Pr
             )
 
 
-async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, should_check_login: bool) -> None:
+async def _check_config(engine: SystemEngine, config: ProviderConfig, *, should_check_login: bool) -> None:
     client = await engine.components.external_keys.create_client(config, engine.system)
     from strongroom_node.external_keys.backend import check_login  # noqa: PLC0415 -- create_client imported it
 
@@ -160,7 +160,7 @@ async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, shoul
         await client.close()
 
 
-async def delete_config(engine: "SystemEngine", request: Request) -> None:
+async def delete_config(engine: SystemEngine, request: Request) -> None:
     """Delete a configuration with its keys and their grants. Nothing is deleted in the HSM."""
     name = _get_config_name(request)
     with _get_view(engine).transaction() as tx:
@@ -171,17 +171,17 @@ async def delete_config(engine: "SystemEngine", request: Request) -> None:
     engine.components.external_keys.close_backend(name)
 
 
-async def list_keys(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_keys(engine: SystemEngine, request: Request) -> Response | None:
     """List the keys of a configuration."""
     return listing(_get_view(engine).list_page(f"{KEYS.prefix}{_get_config_name(request)}/", *request.page))
 
 
-async def read_key(engine: "SystemEngine", request: Request) -> Response:
+async def read_key(engine: SystemEngine, request: Request) -> Response:
     """Return the values that identify a key in its HSM."""
     return Response(data=dict(_require_key(_get_view(engine), request).values))
 
 
-async def write_key(engine: "SystemEngine", request: Request) -> None:
+async def write_key(engine: SystemEngine, request: Request) -> None:
     """Create, replace or patch a key. Its grants are preserved."""
     view, path, config_name = _get_view(engine), _get_key_path(request), _get_config_name(request)
     config = _require_config(view, request)
@@ -206,7 +206,7 @@ async def write_key(engine: "SystemEngine", request: Request) -> None:
     _get_health_tracker(engine, config_name).clear_object_error(describe_key(request.get("key")))
 
 
-async def delete_key(engine: "SystemEngine", request: Request) -> None:
+async def delete_key(engine: SystemEngine, request: Request) -> None:
     """Delete a key and its grants. Nothing is deleted in the HSM."""
     with _get_view(engine).transaction() as tx:
         KEYS.put(tx, _get_key_path(request), None, None)  # a new value of None deletes the record
@@ -214,7 +214,7 @@ async def delete_key(engine: "SystemEngine", request: Request) -> None:
     _get_health_tracker(engine, _get_config_name(request)).clear_object_error(describe_key(request.get("key")))
 
 
-async def list_grants(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_grants(engine: SystemEngine, request: Request) -> Response | None:
     """List the paths of the mounts that have a grant, and warn about those that have moved or are gone."""
     grants = _require_key(_get_view(engine), request).grants
     mounts = engine.components.mounts.all()
@@ -225,7 +225,7 @@ async def list_grants(engine: "SystemEngine", request: Request) -> Response | No
     return Response(data={"keys": sorted(grants)}, warnings=[warning])
 
 
-async def add_grant(engine: "SystemEngine", request: Request) -> None:
+async def add_grant(engine: SystemEngine, request: Request) -> None:
     """Grant the use of a key to the mount that is currently at a path."""
     path = normalize_mount_path(request.get("mount"))
     with _get_view(engine).transaction() as tx:
@@ -239,7 +239,7 @@ async def add_grant(engine: "SystemEngine", request: Request) -> None:
     await tx.commit()
 
 
-async def remove_grant(engine: "SystemEngine", request: Request) -> None:
+async def remove_grant(engine: SystemEngine, request: Request) -> None:
     """Remove a grant, if it exists."""
     removed_path = normalize_mount_path(request.get("mount"))
     with _get_view(engine).transaction() as tx:
@@ -249,7 +249,7 @@ async def remove_grant(engine: "SystemEngine", request: Request) -> None:
     await tx.commit()
 
 
-async def probe_configs(engine: "SystemEngine") -> None:
+async def probe_configs(engine: SystemEngine) -> None:
     """Probe the root namespace's HSMs, so that an outage is reported before a key is needed, such as to sign a CRL."""
     service = engine.components.external_keys
     if engine.components.namespace.is_root:

@@ -23,7 +23,7 @@ COUNT_PAGE_SIZE = 1000
 """Entries counted between yields to the event loop."""
 
 
-async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
+async def list_ui_mounts(engine: SystemEngine, request: Request) -> Response:
     """List the mounts that are publicly visible or on which the token has any capability."""
     components = engine.components
     secret_mounts: dict[str, Any] = {}
@@ -52,7 +52,7 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"auth": auth_mounts, "secret": secret_mounts})
 
 
-async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
+async def read_ui_mount(engine: SystemEngine, request: Request) -> Response:
     """Return the mount that contains a path. CLIs call this as a preflight check before accessing a KV path."""
     path: str = request.get("path")
     prefix = path if path.endswith("/") else path + "/"
@@ -70,18 +70,18 @@ async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={**description, "path": prefix.removesuffix(relative) + route.mount.path})
 
 
-def _is_mount_visible(authorizer: Authorizer, mount: "Mount", path: str) -> bool:
+def _is_mount_visible(authorizer: Authorizer, mount: Mount, path: str) -> bool:
     """Return whether the caller's policies grant anything on the mount or on the requested path."""
     return authorizer.has_mount_access(mount.path) or authorizer.list_capabilities(path) != ["deny"]
 
 
-async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Response:
+async def read_resultant_acl(engine: SystemEngine, request: Request) -> Response:
     """Return the effective ACL of the caller's token."""
     authorizer = await engine.components.authorizers.load(request)
     return Response(data=await authorizer.describe_rules(engine.components.namespace.path))
 
 
-async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
+async def count_tokens(engine: SystemEngine, _request: Request) -> Response:
     """Count the service tokens."""
     view = engine.components.scope.view("token/accessor/")
     total, after = 0, ""
@@ -91,12 +91,12 @@ async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
     return Response(data={"counters": {"service_tokens": {"total": total}}})
 
 
-async def count_entities(engine: "SystemEngine", _request: Request) -> Response:
+async def count_entities(engine: SystemEngine, _request: Request) -> Response:
     """Count the entities."""
     return Response(data={"counters": {"entities": {"total": engine.components.identity.count_entities()}}})
 
 
-async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
+async def read_openapi(engine: SystemEngine, request: Request) -> Response:
     """Return the OpenAPI document for the mounts that are visible to the token."""
     is_generic = bool(request.get("generic_mount_paths"))
     visible_paths, selected_mount = (

@@ -37,7 +37,7 @@ TRUNCATED_WARNING: Final = (
 )
 
 
-async def lookup_lease(engine: "SystemEngine", request: Request) -> Response:
+async def lookup_lease(engine: SystemEngine, request: Request) -> Response:
     """Return a lease's timestamps and TTL."""
     lease_id = _parse_lease_id(request)
     lease = engine.components.leases.get(lease_id)
@@ -55,7 +55,7 @@ async def lookup_lease(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=data)
 
 
-async def list_leases(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_leases(engine: SystemEngine, request: Request) -> Response | None:
     """List the lease IDs and prefixes one level below a prefix."""
     prefix = request.get("prefix", "")
     if prefix and "prefix" in request.data:
@@ -63,7 +63,7 @@ async def list_leases(engine: "SystemEngine", request: Request) -> Response | No
     return listing(engine.components.leases.list_page(prefix, *request.page))
 
 
-def _require_list_permission(engine: "SystemEngine", request: Request, path: str) -> None:
+def _require_list_permission(engine: SystemEngine, request: Request, path: str) -> None:
     """Raise PolicyDenied unless the caller has the list and sudo capabilities on `path`.
 
     A prefix in the query string needs this check, because the ACL has so far been checked only for the URL's path.
@@ -72,7 +72,7 @@ def _require_list_permission(engine: "SystemEngine", request: Request, path: str
         raise PolicyDenied
 
 
-async def renew_lease(engine: "SystemEngine", request: Request) -> Response | None:
+async def renew_lease(engine: SystemEngine, request: Request) -> Response | None:
     """Renew a secret's lease."""
     increment = max(0.0, request.get("increment", 0.0))
     with engine.components.metrics.measure_duration("expire.renew"):
@@ -85,7 +85,7 @@ async def renew_lease(engine: "SystemEngine", request: Request) -> Response | No
         )
 
 
-async def revoke_lease(engine: "SystemEngine", request: Request) -> Response | None:
+async def revoke_lease(engine: SystemEngine, request: Request) -> Response | None:
     """Revoke a lease, synchronously or in the background."""
     lease_id = _parse_lease_id(request)
     if request.get("sync", True):
@@ -95,7 +95,7 @@ async def revoke_lease(engine: "SystemEngine", request: Request) -> Response | N
     return _build_queued_response(engine)
 
 
-async def revoke_prefix(engine: "SystemEngine", request: Request) -> Response | None:
+async def revoke_prefix(engine: SystemEngine, request: Request) -> Response | None:
     """Revoke every lease below a prefix."""
     prefix = _parse_prefix(request)
     if request.get("sync", True):
@@ -114,24 +114,24 @@ async def _report_warnings(revocation: Awaitable[None]) -> Response | None:
     return build_warning_response("; ".join(warnings)) if warnings else None
 
 
-def _build_queued_response(engine: "SystemEngine") -> Response:
+def _build_queued_response(engine: SystemEngine) -> Response:
     warning = "this cluster is on hold: secrets in external systems are revoked after `operator activate`"
     return Response(warnings=[warning] if engine.components.takeover_hold.is_on_hold() else [], status=202)
 
 
-async def revoke_force(engine: "SystemEngine", request: Request) -> None:
+async def revoke_force(engine: SystemEngine, request: Request) -> None:
     """Revoke every lease below a prefix, and delete it even if its engine fails."""
     await engine.components.leases.revoke_prefix(_parse_prefix(request), force=True)
 
 
-async def tidy_leases(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+async def tidy_leases(engine: SystemEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Start a background tidy of leases."""
     return Response(
         warnings=[TIDY_STARTED if engine.components.expiration.start_tidy("leases") else TIDY_RUNNING], status=202
     )
 
 
-async def count_irrevocable(engine: "SystemEngine", request: Request) -> Response | None:
+async def count_irrevocable(engine: SystemEngine, request: Request) -> Response | None:
     """Count the irrevocable leases by mount."""
     if request.get("type", "").lower() != "irrevocable":
         return None
@@ -141,7 +141,7 @@ async def count_irrevocable(engine: "SystemEngine", request: Request) -> Respons
     return Response(data={"lease_count": sum(counts.values()), "counts": dict(counts)})
 
 
-async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_irrevocable(engine: SystemEngine, request: Request) -> Response | None:
     """List the irrevocable leases with their revocation errors."""
     if request.get("type", "").lower() != "irrevocable":
         return None
@@ -158,7 +158,7 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
     return Response(data={"lease_count": total, "leases": leases}, warnings=warnings)
 
 
-async def _iter_lease_stores(engine: "SystemEngine", request: Request) -> AsyncIterator[LeaseStore]:
+async def _iter_lease_stores(engine: SystemEngine, request: Request) -> AsyncIterator[LeaseStore]:
     """Yield the namespace's lease store and, if requested, that of each descendant with irrevocable leases."""
     yield engine.components.leases
     descendants = engine.descendants

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def list_locked_users(engine: "SystemEngine", request: Request) -> Response:
+async def list_locked_users(engine: SystemEngine, request: Request) -> Response:
     """List the locked users of this namespace and its descendants, by mount accessor."""
     components = engine.components
     namespaces_with_lockouts = (
@@ -47,7 +47,7 @@ def _describe_namespace(components: Components, namespace: Namespace, accessor_f
     }
 
 
-async def unlock_user(engine: "SystemEngine", request: Request) -> None:
+async def unlock_user(engine: SystemEngine, request: Request) -> None:
     """Unlock a user."""
     components = engine.components
     accessor, alias = request.get("mount_accessor"), request.get("alias_identifier")

@@ -41,7 +41,7 @@ class _EntityBoundBody:
         self.body.close()
 
 
-async def stream_log(engine: "SystemEngine", request: Request) -> Response:
+async def stream_log(engine: SystemEngine, request: Request) -> Response:
     """Stream new log lines until the client disconnects, or its entity is disabled."""
     level = parse_level(request.get("log_level") or "info")
     if level is None:

@@ -29,7 +29,7 @@ METADATA_VALUE_BYTES_MAX: Final = 512
 _KEY_NOT_SET: Final = "(not set)"  # what Vault's CLI sends without -unlock-key
 
 
-def _describe_namespace(engine: "SystemEngine", record: NamespaceRecord) -> dict[str, Any]:
+def _describe_namespace(engine: SystemEngine, record: NamespaceRecord) -> dict[str, Any]:
     data: dict[str, Any] = {
         "custom_metadata": record.custom_metadata,
         "id": record.id,
@@ -51,20 +51,20 @@ def parse_name(request: Request) -> str:
     return name
 
 
-async def read_namespace(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_namespace(engine: SystemEngine, request: Request) -> Response | None:
     """Return a child namespace."""
     record = engine.descendants.get_child(parse_name(request))
     return None if record is None else Response(data=_describe_namespace(engine, record))
 
 
-async def write_namespace(engine: "SystemEngine", request: Request) -> Response:
+async def write_namespace(engine: SystemEngine, request: Request) -> Response:
     """Create a child namespace, or replace its metadata."""
     metadata = _validate_metadata(request.get("custom_metadata", {}))
     record = await engine.descendants.create_or_update(request.get("path"), metadata)
     return Response(data=_describe_namespace(engine, record))
 
 
-async def patch_namespace(engine: "SystemEngine", request: Request) -> Response:
+async def patch_namespace(engine: SystemEngine, request: Request) -> Response:
     """Merge into a child's metadata. A null value deletes its key, and null metadata deletes all keys."""
     name, descendants = parse_name(request), engine.descendants
     is_cleared = request.data.get("custom_metadata", {}) is None
@@ -91,7 +91,7 @@ def _validate_metadata(metadata: dict[str, Any]) -> dict[str, str]:
     return metadata
 
 
-async def delete_namespace(engine: "SystemEngine", request: Request) -> Response:
+async def delete_namespace(engine: SystemEngine, request: Request) -> Response:
     """Start revoking the leases of a child namespace, after which it moves to the trash."""
     name, force = parse_name(request), request.get("force", False)
     depth = _require_granting_depth(engine, request, needs_sudo=force)
@@ -104,13 +104,13 @@ async def delete_namespace(engine: "SystemEngine", request: Request) -> Response
     return Response(data={"status": "in-progress"}, warnings=[warning])
 
 
-async def list_children(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_children(engine: SystemEngine, request: Request) -> Response | None:
     """List the child namespaces."""
     after = request.page[0].removesuffix("/")
     return await _list_records(engine, request, engine.descendants.iter_children(after))
 
 
-async def scan_descendants(engine: "SystemEngine", request: Request) -> Response | None:
+async def scan_descendants(engine: SystemEngine, request: Request) -> Response | None:
     """List all descendants, each before its own children."""
     after = (engine.components.namespace.path + request.page[0]).removesuffix("/").split("/")
     records = engine.descendants.iter_descendants()
@@ -120,7 +120,7 @@ async def scan_descendants(engine: "SystemEngine", request: Request) -> Response
 
 
 async def _list_records(
-    engine: "SystemEngine", request: Request, records: AsyncIterator[NamespaceRecord]
+    engine: SystemEngine, request: Request, records: AsyncIterator[NamespaceRecord]
 ) -> Response | None:
     key_info: dict[str, Any] = {}
     async for record in records:
@@ -130,7 +130,7 @@ async def _list_records(
     return listing(list(key_info), key_info)
 
 
-async def list_accessible(engine: "SystemEngine", request: Request) -> Response:
+async def list_accessible(engine: SystemEngine, request: Request) -> Response:
     """List the descendants in which the caller has a permission."""
     if request.auth is None:
         raise PermissionDenied
@@ -143,20 +143,20 @@ async def list_accessible(engine: "SystemEngine", request: Request) -> Response:
     )
 
 
-async def lock_namespace(engine: "SystemEngine", request: Request) -> Response:
+async def lock_namespace(engine: SystemEngine, request: Request) -> Response:
     """Lock the API of the request's namespace or of a descendant, and return the unlock key."""
     depth = _require_granting_depth(engine, request, needs_sudo=False)
     return Response(data={"unlock_key": await engine.descendants.lock(request.get("path", ""), depth)})
 
 
-async def unlock_namespace(engine: "SystemEngine", request: Request) -> None:
+async def unlock_namespace(engine: SystemEngine, request: Request) -> None:
     """Unlock the API of the request's namespace or of a descendant."""
     sudo_depth = _find_granting_depth(engine, request, needs_sudo=True)
     key = request.get("unlock_key", "")
     await engine.descendants.unlock(request.get("path", ""), "" if key == _KEY_NOT_SET else key, sudo_depth)
 
 
-def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int | None:
+def _find_granting_depth(engine: SystemEngine, request: Request, *, needs_sudo: bool) -> int | None:
     """Return the nesting depth of the outermost namespace whose policies allow the request (0 for root), or None."""
     if request.auth is None:
         return None
@@ -165,7 +165,7 @@ def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo
     )
 
 
-def _require_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int:
+def _require_granting_depth(engine: SystemEngine, request: Request, *, needs_sudo: bool) -> int:
     depth = _find_granting_depth(engine, request, needs_sudo=needs_sudo)
     if depth is None:
         raise deny_request(request)

@@ -155,7 +155,7 @@ async def _remove_invalidated_tokens(engine: SystemEngine, name: str) -> float |
     return await engine.components.deletions.remove_invalidated_tokens(name)
 
 
-def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState) -> EngineType:
+def declare_system_type(runtime: NamespaceRuntime, core: Core | None, shared: SharedSystemState) -> EngineType:
     """Declare the `sys/` engine type for one namespace.
 
     Only the root namespace's engine receives `core`. In a worker process, `core` is None.

@@ -28,19 +28,19 @@ _EXPIRY_MAX: Final = 253_402_300_799
 _ENTROPY_SOURCE_NOTE = "passwords are always generated from the kernel's CSPRNG."
 
 
-async def list_policies(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_policies(engine: SystemEngine, _request: Request) -> Response | None:
     """List the ACL policies, with `root` last."""
     return listing(await engine.components.policies.list_names())
 
 
-async def list_policies_by_prefix(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_policies_by_prefix(engine: SystemEngine, request: Request) -> Response | None:
     """List the ACL policies below a prefix. Policy names may contain slashes."""
     prefix = request.get("name").strip("/") + "/"
     names = await engine.components.policies.list_names()
     return listing([name[len(prefix) :] for name in names if name.startswith(prefix)])
 
 
-async def list_policies_legacy(engine: "SystemEngine", _request: Request) -> Response:
+async def list_policies_legacy(engine: SystemEngine, _request: Request) -> Response:
     """List the ACL policies under both keys that legacy clients read."""
     names = await engine.components.policies.list_names()
     return build_top_level_response({"keys": names, "policies": names})
@@ -58,14 +58,14 @@ def _describe_policy(policy: StoredPolicy, text_key: str) -> dict[str, Any]:
     return data
 
 
-async def read_policy(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_policy(engine: SystemEngine, request: Request) -> Response | None:
     """Return an ACL policy."""
     with engine.components.metrics.measure_duration("policy.get_policy"):
         policy = engine.components.policies.read(request.get("name"))
     return None if policy is None else Response(data=_describe_policy(policy, "policy"))
 
 
-async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_policy_legacy(engine: SystemEngine, request: Request) -> Response | None:
     """Return an ACL policy in the legacy format, with its text under `rules`."""
     with engine.components.metrics.measure_duration("policy.get_policy"):
         policy = engine.components.policies.read(request.get("name"))
@@ -98,7 +98,7 @@ def _parse_expiry(request: Request, now: float) -> float:
         return 0.0
     try:
         expires_at = now + ttl if ttl else parse_time(expiration)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise BadRequest('"expiration" must be an RFC 3339 time, such as 2030-01-02T15:04:05Z') from None
     if expires_at <= now:
         raise BadRequest("refusing to update policy as expiration time has already elapsed")
@@ -107,7 +107,7 @@ def _parse_expiry(request: Request, now: float) -> float:
     return expires_at
 
 
-async def write_policy(engine: "SystemEngine", request: Request) -> Response | None:
+async def write_policy(engine: SystemEngine, request: Request) -> Response | None:
     """Create or replace a policy."""
     response = Response()
     text = request.get("policy", "")
@@ -126,18 +126,18 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
     return response if response.warnings else None
 
 
-async def delete_policy(engine: "SystemEngine", request: Request) -> None:
+async def delete_policy(engine: SystemEngine, request: Request) -> None:
     """Delete an ACL policy. Tokens keep its name, which then grants nothing."""
     with engine.components.metrics.measure_duration("policy.delete_policy"):
         await engine.components.policies.delete(request.get("name"))
 
 
-async def list_password_policies(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_password_policies(engine: SystemEngine, _request: Request) -> Response | None:
     """List the password policies."""
     return listing(engine.components.policies.list_password_policies())
 
 
-async def read_password_policy(engine: "SystemEngine", request: Request) -> Response:
+async def read_password_policy(engine: SystemEngine, request: Request) -> Response:
     """Return a password policy."""
     text: Any = engine.components.policies.read_password_policy(request.get("name"))
     if text is None:
@@ -146,7 +146,7 @@ async def read_password_policy(engine: "SystemEngine", request: Request) -> Resp
     return Response(data={"policy": text} | ({"entropy_source": source} if source else {}))
 
 
-async def write_password_policy(engine: "SystemEngine", request: Request) -> Response | None:
+async def write_password_policy(engine: SystemEngine, request: Request) -> Response | None:
     """Validate a password policy, then create or replace it."""
     source = request.get("entropy_source", "")
     await engine.components.policies.write_password_policy(request.get("name"), request.get("policy", ""), source)
@@ -157,17 +157,17 @@ async def write_password_policy(engine: "SystemEngine", request: Request) -> Res
     )
 
 
-async def delete_password_policy(engine: "SystemEngine", request: Request) -> None:
+async def delete_password_policy(engine: SystemEngine, request: Request) -> None:
     """Delete a password policy."""
     await engine.components.policies.delete_password_policy(request.get("name"))
 
 
-async def generate_password(engine: "SystemEngine", request: Request) -> Response:
+async def generate_password(engine: SystemEngine, request: Request) -> Response:
     """Generate a password from a password policy."""
     return Response(data={"password": engine.components.policies.generate_password(request.get("name"))})
 
 
-def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> int:
+def _get_policy_index(engine: SystemEngine, captures: Mapping[str, str]) -> int:
     """Return the Raft index of the last change to the policy named in the URL, which `sys/watch` compares."""
     return engine.components.policies.get_index(captures["name"])
 

@@ -1,7 +1,7 @@
 """Parse and compile policies for the operator tools, on a thread if they are large."""
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from strongroom_node.policy.parse import PolicyInvalid
 from strongroom_node.policy.rules import Policy
@@ -11,11 +11,9 @@ from strongroom_node.sdk.errors import BadRequest
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-T = TypeVar("T")
 
-
-async def run_in_thread_if_large(
-    engine: "SystemEngine", policies: Iterable[Policy | StoredPolicy], work: Callable[..., T], *arguments: Any
+async def run_in_thread_if_large[T](
+    engine: SystemEngine, policies: Iterable[Policy | StoredPolicy], work: Callable[..., T], *arguments: Any
 ) -> T:
     """Call `work(*arguments)`: on a thread if `policies` are large, otherwise on the event loop."""
     if sum(len(policy.text) for policy in policies) > INLINE_CHARACTERS_MAX:
@@ -23,7 +21,7 @@ async def run_in_thread_if_large(
     return work(*arguments)
 
 
-async def parse_policies(engine: "SystemEngine", stored: list[StoredPolicy]) -> tuple[Policy, ...]:
+async def parse_policies(engine: SystemEngine, stored: list[StoredPolicy]) -> tuple[Policy, ...]:
     """Parse policies, on a thread if that is slow. Raises BadRequest."""
     unparsed = [policy for policy in stored if policy.policy is None]
     try:

@@ -61,7 +61,7 @@ _KINDS: Final[dict[str, tuple[str, Callable[[Request], Awaitable[Profile]]]]] = 
 }
 
 
-async def list_profiles(_engine: "SystemEngine", _request: Request) -> Response:
+async def list_profiles(_engine: SystemEngine, _request: Request) -> Response:
     """List the available profiles."""
     lines = [f"{name:14}{summary}" for name, (summary, _) in _KINDS.items()]
     text = "\n".join([*lines, "", "Each is a file for `go tool pprof`, or text with ?debug=1.", ""])
@@ -71,7 +71,7 @@ async def list_profiles(_engine: "SystemEngine", _request: Request) -> Response:
 def _declare_path(name: str) -> Path:
     summary, collect_profile = _KINDS[name]
 
-    async def read(_engine: "SystemEngine", request: Request) -> Response:
+    async def read(_engine: SystemEngine, request: Request) -> Response:
         profile = await collect_profile(request)
         if request.get("debug"):
             return Response(

@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 QUOTAS_MAX = 10_000
 
 
-async def list_quotas(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_quotas(engine: SystemEngine, _request: Request) -> Response | None:
     """List the rate limit quotas."""
     return listing(sorted(engine.components.quotas.list_names()))
 
 
-async def read_quota(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_quota(engine: SystemEngine, request: Request) -> Response | None:
     """Return a rate limit quota."""
     rule = engine.components.quotas.get_rule(request.get("name"))
     if rule is None:
@@ -49,7 +49,7 @@ def _format_rate(rate: float) -> float:
     return int(rate) if rate.is_integer() else rate
 
 
-async def write_quota(engine: "SystemEngine", request: Request) -> None:
+async def write_quota(engine: SystemEngine, request: Request) -> None:
     """Create or replace a rate limit quota. As in Vault, omitted fields are reset to their defaults."""
     rate = request.get("rate", 0.0)
     if rate <= 0:
@@ -117,19 +117,19 @@ def normalize_quota_path(root_components: Components, path: str) -> str:
         return components.namespace.path + (route.mount.path if is_mount else route.canonicalize_path(relative))
 
 
-async def delete_quota(engine: "SystemEngine", request: Request) -> None:
+async def delete_quota(engine: SystemEngine, request: Request) -> None:
     """Delete a rate limit quota."""
     if request.get("name") in engine.components.quotas.list_names():
         await engine.components.quotas.delete(request.get("name"))
 
 
-async def read_config(engine: "SystemEngine", _request: Request) -> Response:
+async def read_config(engine: SystemEngine, _request: Request) -> Response:
     """Return the global quota configuration."""
     config = msgspec.structs.asdict(engine.components.quotas.get_config())
     return Response(data={name: list(value) if isinstance(value, tuple) else value for name, value in config.items()})
 
 
-async def write_config(engine: "SystemEngine", request: Request) -> None:
+async def write_config(engine: SystemEngine, request: Request) -> None:
     """Update the global quota configuration."""
     await engine.components.quotas.configure(apply_request_fields(engine.components.quotas.get_config(), request))
 

@@ -34,7 +34,7 @@ PROTECTED_PREFIXES = (
 """Key material that is never exposed. With it, a caller with read access could forge tokens or join the cluster."""
 
 
-def _require_accessible_path(engine: "SystemEngine", request: Request, *, allow_unreadable: bool = False) -> str:
+def _require_accessible_path(engine: SystemEngine, request: Request, *, allow_unreadable: bool = False) -> str:
     if not engine.components.config.raw_endpoint:
         raise UnsupportedPath
     path: str = request.get("path", "")
@@ -45,7 +45,7 @@ def _require_accessible_path(engine: "SystemEngine", request: Request, *, allow_
     return path
 
 
-async def read_entry(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_entry(engine: SystemEngine, request: Request) -> Response | None:
     """Read an entry. Binary values require `encoding=base64`."""
     value = engine.components.barrier.root_view.get(_require_accessible_path(engine, request))
     if value is None:
@@ -58,7 +58,7 @@ async def read_entry(engine: "SystemEngine", request: Request) -> Response | Non
         raise BadRequest("the value is not valid UTF-8; read it with encoding=base64") from error
 
 
-async def write_entry(engine: "SystemEngine", request: Request) -> None:
+async def write_entry(engine: SystemEngine, request: Request) -> None:
     """Write an entry without validating its value."""
     path = _require_accessible_path(engine, request)
     text = str(request.get("value", ""))
@@ -75,7 +75,7 @@ def _decode_base64(text: str) -> bytes:
         raise BadRequest("value is not base64") from error
 
 
-async def delete_entry(engine: "SystemEngine", request: Request) -> None:
+async def delete_entry(engine: SystemEngine, request: Request) -> None:
     """Delete one entry. A protected one is deleted only if it cannot be decrypted, because it then blocks snapshots."""
     path = _require_accessible_path(engine, request, allow_unreadable=True)
     with engine.components.barrier.root_view.transaction() as tx:
@@ -83,7 +83,7 @@ async def delete_entry(engine: "SystemEngine", request: Request) -> None:
     await tx.commit()
 
 
-async def list_keys(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_keys(engine: SystemEngine, request: Request) -> Response | None:
     """List the keys below a prefix."""
     path = _require_accessible_path(engine, request)
     prefix = path if not path or path.endswith("/") else path + "/"

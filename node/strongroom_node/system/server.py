@@ -21,25 +21,25 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def list_version_history(engine: "SystemEngine", _request: Request) -> Response:
+async def list_version_history(engine: SystemEngine, _request: Request) -> Response:
     """List the versions that have run on this cluster, with their install times."""
     history = engine.components.settings.read("versions")
     return Response(data={"keys": list(history), "key_info": history})
 
 
-async def list_loggers(engine: "SystemEngine", _request: Request) -> Response:
+async def list_loggers(engine: SystemEngine, _request: Request) -> Response:
     """Return the level of every logger."""
     return Response(data=dict(engine.core.host.get_log_levels()))
 
 
-async def read_logger(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_logger(engine: SystemEngine, request: Request) -> Response | None:
     """Return the level of one logger."""
     name = request.get("name")
     level = engine.core.host.get_log_levels().get(name)
     return None if level is None else Response(data={name: level})
 
 
-async def set_log_level(engine: "SystemEngine", request: Request) -> None:
+async def set_log_level(engine: SystemEngine, request: Request) -> None:
     """Change the level of all loggers, or of one."""
     level_name = str(request.get("level", ""))
     level = parse_level(level_name)
@@ -48,19 +48,19 @@ async def set_log_level(engine: "SystemEngine", request: Request) -> None:
     engine.core.host.set_log_level(level, request.get("name", ""))
 
 
-async def reset_log_level(engine: "SystemEngine", request: Request) -> None:
+async def reset_log_level(engine: SystemEngine, request: Request) -> None:
     """Reset all loggers, or one, to the configured level."""
     engine.core.host.set_log_level("", request.get("name", ""))
 
 
-async def read_seal_backend_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_seal_backend_status(engine: SystemEngine, _request: Request) -> Response:
     """Report the result of this node's latest health check of each seal. `http/local.py` serves it while sealed."""
     return build_plain_response(
         build_backend_status(engine.core.seal_manager.list_seal_states(), engine.components.now())
     )
 
 
-async def read_host_info(engine: "SystemEngine", _request: Request) -> Response:
+async def read_host_info(engine: SystemEngine, _request: Request) -> Response:
     """Describe the host that this node runs on."""
     load = os.getloadavg()
     return Response(
@@ -79,13 +79,13 @@ async def read_host_info(engine: "SystemEngine", _request: Request) -> Response:
     )
 
 
-async def read_metrics(engine: "SystemEngine", request: Request) -> Response:
+async def read_metrics(engine: SystemEngine, request: Request) -> Response:
     """Return the node's metrics in Prometheus format or as a JSON summary."""
     raw = engine.components.metrics.render(request.get("format", ""), request.headers.get("Accept", ""))
     return Response(raw=raw)
 
 
-async def list_in_flight_requests(engine: "SystemEngine", _request: Request) -> Response:
+async def list_in_flight_requests(engine: SystemEngine, _request: Request) -> Response:
     """List the requests in flight."""
     return Response(raw=EncodedResponse(200, msgspec.json.encode(engine.core.dispatcher.list_in_flight())))
 

@@ -41,7 +41,7 @@ class SettingPosition(NamedTuple):
     name: str
 
 
-async def export_settings(engine: "SystemEngine", request: Request) -> Response:
+async def export_settings(engine: SystemEngine, request: Request) -> Response:
     """Return the settings that the token may read, by path and without secret fields."""
     router = engine.components.router
     authorizer = await engine.components.authorizers.load(request)
@@ -61,7 +61,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
         readable_count, last_path = readable_count + 1, full_path
         try:
             values = await _read_setting(route, path, name, request, _list_public_fields(path))
-        except (FrameInvalid, msgspec.DecodeError):
+        except FrameInvalid, msgspec.DecodeError:
             warnings.append(f"{last_path} is omitted: its record is corrupt")
             continue
         if values is not None:
@@ -70,7 +70,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def iter_auth_settings(
-    engine: "SystemEngine", request: Request, fields: Collection[str]
+    engine: SystemEngine, request: Request, fields: Collection[str]
 ) -> AsyncIterator[tuple[Mount, str, str, dict[str, Any]]]:
     """Yield the mount, path, name and selected fields of each role, user or other setting of an auth method.
 

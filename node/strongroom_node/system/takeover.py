@@ -37,7 +37,7 @@ _SECTIONS_WITH_PATHS: Final = (
 )
 
 
-async def read_takeover(engine: "SystemEngine", request: Request) -> Response:
+async def read_takeover(engine: SystemEngine, request: Request) -> Response:
     """Return the state and the report, except the paths that the caller's policies deny.
 
     Raises NotFound if no takeover created this cluster.
@@ -61,7 +61,7 @@ async def read_takeover(engine: "SystemEngine", request: Request) -> Response:
     )
 
 
-async def hide_denied_paths(engine: "SystemEngine", request: Request, report: dict[str, Any]) -> list[str]:
+async def hide_denied_paths(engine: SystemEngine, request: Request, report: dict[str, Any]) -> list[str]:
     """Remove the paths that the caller's policies deny from a report, and return the warnings for the caller."""
     if (await engine.components.authorizers.load(request)).is_root:
         return []
@@ -73,7 +73,7 @@ async def hide_denied_paths(engine: "SystemEngine", request: Request, report: di
     return [f"{len(denied)} path(s) are not shown, because the token's policies deny them"] if denied else []
 
 
-async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
+async def activate_cluster(engine: SystemEngine, _request: Request) -> None:
     """End the hold, and start the revocations and tasks that have waited in any namespace."""
     hold = engine.components.takeover_hold
     await hold.activate(engine.components.now())
@@ -82,7 +82,7 @@ async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
     await _resume_paused_work(engine)
 
 
-async def activate_mount(engine: "SystemEngine", request: Request) -> None:
+async def activate_mount(engine: SystemEngine, request: Request) -> None:
     """End the hold of one mount, and start its revocations and tasks."""
     mount, path = _find_mount(engine, request)
     await engine.components.takeover_hold.activate_mount(mount, path)
@@ -90,7 +90,7 @@ async def activate_mount(engine: "SystemEngine", request: Request) -> None:
     await _resume_paused_work(engine)
 
 
-async def start_trial(engine: "SystemEngine", request: Request) -> None:
+async def start_trial(engine: SystemEngine, request: Request) -> None:
     """Let the external plugin of a mount on hold serve reads and logins."""
     authorizer = await engine.components.authorizers.load(request)
     activation = Query((Operation.UPDATE,), f"sys/takeover/activate/{request.get('mount')}")
@@ -102,7 +102,7 @@ async def start_trial(engine: "SystemEngine", request: Request) -> None:
     _log.info("plugin trial started", path=path)
 
 
-def _find_mount(engine: "SystemEngine", request: Request) -> tuple[Mount, str]:
+def _find_mount(engine: SystemEngine, request: Request) -> tuple[Mount, str]:
     """Return the mount that a request names, and its path including the namespace."""
     path = request.get("mount", "") + "/"
     descendants = engine.components.descendants
@@ -115,7 +115,7 @@ def _find_mount(engine: "SystemEngine", request: Request) -> tuple[Mount, str]:
     return mount, path
 
 
-async def _resume_paused_work(engine: "SystemEngine") -> None:
+async def _resume_paused_work(engine: SystemEngine) -> None:
     engine.components.expiration.wake()
     # The ledger records when each namespace next has work. Work that the hold postponed becomes due now.
     await engine.core.namespaces.ledger.advance_due_times(HOLD_RECHECK_SECONDS)

@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def echo_data_for_wrapping(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+async def echo_data_for_wrapping(engine: SystemEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Echo the request data, which the pipeline then wraps."""
     if not request.wrap_ttl:
         raise BadRequest("endpoint requires response wrapping to be used")
     return Response(data=dict(request.data))
 
 
-async def unwrap_response(engine: "SystemEngine", request: Request) -> Response | None:
+async def unwrap_response(engine: SystemEngine, request: Request) -> Response | None:
     """Return the wrapped response as it would originally have been sent.
 
     If the token stands for a control group request, execute that request instead, provided that it has been approved.
@@ -35,13 +35,13 @@ async def unwrap_response(engine: "SystemEngine", request: Request) -> Response 
     return Response(raw=EncodedResponse(200, body), source=share and share.build_event("open-share")) if body else None
 
 
-async def rewrap_response(engine: "SystemEngine", request: Request) -> Response:
+async def rewrap_response(engine: SystemEngine, request: Request) -> Response:
     """Move a wrapped response to a new wrapping token."""
     owners = () if request.auth is None else engine.components.tokens.list_owners(request.auth)
     return await engine.components.wrapping.rewrap(request.get("token", "") or request.token, owners)
 
 
-async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Response:
+async def lookup_wrapping_token(engine: SystemEngine, request: Request) -> Response:
     """Return a wrapping token's creation path, creation time and TTL."""
     token = request.get("token", "") or request.token
     if not token:
@@ -56,7 +56,7 @@ async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Res
     )
 
 
-async def read_public_key(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+async def read_public_key(engine: SystemEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Return the public key for JWT wrapping tokens in Vault's format: its coordinates as two large integers."""
     x, y = await engine.components.wrapping.get_public_key()
     data = {"jwt_x": msgspec.Raw(str(x).encode()), "jwt_y": msgspec.Raw(str(y).encode()), "jwt_curve": "p521"}

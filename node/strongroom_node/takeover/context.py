@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -30,8 +30,6 @@ from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report, SourceInfo
 from strongroom_node.takeover.source_settings import SourceSettings
 from strongroom_node.version import read_build_version
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +73,7 @@ class SourceLogin:
     alias_name: str = ""
 
 
-def _reject_lease(_mount: "SourceMount", _item: Item, _lease: SourceLease) -> ConvertedLease:
+def _reject_lease(_mount: SourceMount, _item: Item, _lease: SourceLease) -> ConvertedLease:
     raise Omitted("leases of this mount type are not supported")
 
 
@@ -89,9 +87,9 @@ class MountConverter:
     token.
     """
 
-    convert: Callable[["SourceMount"], None]
-    convert_lease: Callable[["SourceMount", Item, SourceLease], ConvertedLease] = _reject_lease
-    convert_login: Callable[["SourceMount", Item, SourceLogin], dict[str, Any]] = lambda _mount, _item, _login: {}
+    convert: Callable[[SourceMount], None]
+    convert_lease: Callable[[SourceMount, Item, SourceLease], ConvertedLease] = _reject_lease
+    convert_login: Callable[[SourceMount, Item, SourceLogin], dict[str, Any]] = lambda _mount, _item, _login: {}
     reuse_inputs: tuple[str, ...] | None = None
     """The prefixes of the mount's records on which its leases and other reusable items depend.
 
@@ -111,7 +109,7 @@ class Conversion:
     now: float
     scratch: ScratchDirectory
     source_settings: SourceSettings = field(default_factory=SourceSettings)
-    namespaces: "dict[str, SourceNamespace]" = field(default_factory=dict)
+    namespaces: dict[str, SourceNamespace] = field(default_factory=dict)
     """The converted namespaces by ID, each before its children."""
 
     def report_difference(self, difference: Difference, item: Item, **values: object) -> None:
@@ -133,7 +131,7 @@ class Conversion:
         version = read_build_version()
         return {path: mount.compute_fingerprint(version) for path, mount in self.namespaces[ROOT_ID].mounts.items()}
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run one of the server's asynchronous functions. Its writes are not part of any item."""
         return self.target.runner.run(coroutine)
 
@@ -157,7 +155,7 @@ class SourceNamespace(Section):
         """Return the namespace's stores in the target, such as `tokens` and `policies`."""
         return self.conversion.target.namespaces.open(self.namespace.id).components
 
-    def find_mount(self, path: str) -> "SourceMount | None":
+    def find_mount(self, path: str) -> SourceMount | None:
         """Return the mount, converted or omitted, that serves a request path or issued a lease ID."""
         end = 0
         while end := path.find("/", end) + 1:

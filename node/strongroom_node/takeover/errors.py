@@ -59,7 +59,7 @@ def omit_on_error(reason: str) -> Iterator[None]:
     """Convert a parser's or validator's error to `Omitted`, with a reason that the operator can act on."""
     try:
         yield
-    except (Omitted, Obsolete):
+    except Omitted, Obsolete:
         raise
     except Exception as error:
         if is_item_error(error):

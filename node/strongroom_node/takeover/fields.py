@@ -6,14 +6,12 @@ value. Each getter returns Go's zero value for an absent field, and raises Forma
 
 import binascii
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.takeover.errors import FormatInvalid
 from strongroom_node.takeover.formats.go_json import NANOSECONDS_PER_SECOND, ZERO_TIME, decode_json, parse_time
 from strongroom_node.takeover.formats.protobuf import WireValue, decode_message
-
-T = TypeVar("T")
 
 _NAME_CHARACTERS_MAX: Final = 80
 
@@ -123,15 +121,15 @@ class JSONFields:
             raise self._build_type_error(names)
         return values
 
-    def object(self, *names: str) -> "JSONFields":
+    def object(self, *names: str) -> JSONFields:
         """Return a nested object, whose fields are tracked too."""
         return self._track(names[0], self.raw(*names))
 
-    def objects(self, *names: str) -> "list[JSONFields]":
+    def objects(self, *names: str) -> list[JSONFields]:
         """Return a list of nested objects, whose fields are tracked too."""
         return [self._track(f"{names[0]}.{index}", value) for index, value in enumerate(self._get(names, list) or ())]
 
-    def object_map(self, *names: str) -> "dict[str, JSONFields]":
+    def object_map(self, *names: str) -> dict[str, JSONFields]:
         """Return a map of nested objects, whose fields are tracked too."""
         return {key: self._track(f"{names[0]}.{key}", value) for key, value in (self._get(names, dict) or {}).items()}
 
@@ -152,7 +150,7 @@ class JSONFields:
         for child in self._children.values():
             yield from child.iter_unread_fields()
 
-    def _get(self, names: tuple[str, ...], kind: type[T]) -> T | None:
+    def _get[T](self, names: tuple[str, ...], kind: type[T]) -> T | None:
         value = self.raw(*names)
         if value is None or type(value) is kind:
             return value
@@ -163,7 +161,7 @@ class JSONFields:
             raise self._build_type_error(names)
         return value
 
-    def _track(self, name: str, value: Any) -> "JSONFields":
+    def _track(self, name: str, value: Any) -> JSONFields:
         if name not in self._children:
             self._children[name] = JSONFields(value, f"{self._prefix}{name}.")
         return self._children[name]
@@ -253,14 +251,14 @@ class ProtobufFields:
         """Return a `Timestamp` or a `Duration` in seconds."""
         return self.microseconds(number) / 1_000_000
 
-    def message(self, number: int) -> "ProtobufFields":
+    def message(self, number: int) -> ProtobufFields:
         """Return a nested message, whose fields are tracked too."""
         messages = self.messages(number)
         if len(messages) > 1:
             raise self._build_type_error(number)
         return messages[0] if messages else ProtobufFields(b"")
 
-    def messages(self, number: int) -> "list[ProtobufFields]":
+    def messages(self, number: int) -> list[ProtobufFields]:
         """Return a repeated message, whose fields are tracked too. A map's entries use fields 1 (key), 2 (value)."""
         if number not in self._values:
             return []

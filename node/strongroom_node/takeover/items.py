@@ -7,7 +7,7 @@ needed) or *omitted* (not converted, and listed in the report). An item *claims*
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from types import TracebackType
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from strongroom_node.takeover.errors import FormatInvalid, Obsolete, Omitted, describe_item_error, is_item_error
 from strongroom_node.takeover.fields import JSONFields, ProtobufFields
@@ -16,8 +16,6 @@ from strongroom_node.takeover.records import Outcome, Record, SourceStore
 from strongroom_node.takeover.report import Report
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-Fields = TypeVar("Fields", JSONFields, ProtobufFields)
 
 _REPORTED_FIELDS_MAX: Final = 8
 
@@ -81,7 +79,7 @@ class Section(RecordRange):
         super().__init__(store, report, prefix, path)
         self.view = view
 
-    def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> "Item":
+    def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> Item:
         """Start the atomic conversion of one item, such as a role. Use the result in a `with` block.
 
         `path` is the item's API path relative to this section. `kind` is the category in which the report counts the
@@ -146,7 +144,7 @@ class Item:
         """Claim a record and return its tracked protobuf message."""
         return self.track(ProtobufFields(self.read(record)))
 
-    def track(self, fields: Fields) -> Fields:
+    def track[Fields: (JSONFields, ProtobufFields)](self, fields: Fields) -> Fields:
         """Track `fields`, so that the item is omitted if a non-zero field stays unread.
 
         `read_json` and `read_protobuf` already call this.

@@ -132,7 +132,7 @@ def _decode_root_key(plaintext: bytes) -> bytes:
     try:
         (encoded,) = decode_json(plaintext)
         return base64.b64decode(encoded, validate=True)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise FormatInvalid("the stored root key is not a JSON list with exactly one key") from None
 
 

@@ -50,7 +50,7 @@ class Record:
 
     __slots__ = ("_store", "key", "name", "number", "raw_value")
 
-    def __init__(self, store: "SourceStore", key: str, name: str, number: int, raw_value: bytes) -> None:
+    def __init__(self, store: SourceStore, key: str, name: str, number: int, raw_value: bytes) -> None:
         self._store = store
         self.key = key
         self.name = name

@@ -28,7 +28,7 @@ class SealBlob:
         nonce, ciphertext = (self.iv, self.ciphertext) if self.iv else (self.ciphertext[:12], self.ciphertext[12:])
         try:
             return AESGCM(key).decrypt(nonce, ciphertext, None)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise FormatInvalid("the seal blob cannot be decrypted with this key") from None
 
 

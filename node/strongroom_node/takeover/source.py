@@ -98,7 +98,7 @@ def authenticate_snapshot(snapshot_path: str, config_paths: Sequence[str], envir
 
 def _copy_records(
     store: SourceStore,
-    records: Generator[tuple[bytes, bytes], None, None],
+    records: Generator[tuple[bytes, bytes]],
     seal: SourceSeal | None,
     read_share: ShareReader,
     on_progress: Callable[[int], None],

@@ -13,7 +13,7 @@ _MILLISECONDS_PER_SECOND: Final = 1000.0
 
 
 def register_audit_metrics(
-    audit_manager: "AuditManager", metrics: Metrics, sum_worker_spool_bytes: Callable[[], int]
+    audit_manager: AuditManager, metrics: Metrics, sum_worker_spool_bytes: Callable[[], int]
 ) -> None:
     """Register a node's audit metrics. Workers' reports add to the counts of the manager's broker and writer."""
     broker = audit_manager.broker
@@ -25,7 +25,7 @@ def register_audit_metrics(
     metrics.collectors.append(lambda: _collect_readings(audit_manager, sum_worker_spool_bytes()))
 
 
-def _collect_readings(audit_manager: "AuditManager", worker_spool_bytes: int) -> Iterator[MetricReading]:
+def _collect_readings(audit_manager: AuditManager, worker_spool_bytes: int) -> Iterator[MetricReading]:
     yield MetricReading("audit.spool.bytes", audit_manager.spool.size + worker_spool_bytes)
     for delivery in audit_manager.deliveries:
         yield MetricReading("audit.device.lag", delivery.lag_seconds, (("device", delivery.path),))

@@ -64,7 +64,7 @@ def register_raft_metrics(
     metrics.collectors.append(lambda: _collect_readings(store, autopilot))
 
 
-def register_database_metrics(store: "DatabaseStore", metrics: Metrics) -> None:
+def register_database_metrics(store: DatabaseStore, metrics: Metrics) -> None:
     """Register the metrics of a log in a database, under the same names as with Raft."""
     metrics.summary("core.leadership_lost")  # starts at 0, so that an alert sees the first increase
     metrics.component_series += [

@@ -74,7 +74,7 @@ class _NamedLog:
 
     __slots__ = ("log", "name")
 
-    def __init__(self, log: "ServerLog", name: str) -> None:
+    def __init__(self, log: ServerLog, name: str) -> None:
         self.log = log
         self.name = name
 
@@ -130,7 +130,7 @@ class LogOutput:
         """The rest of the line that timed out. It precedes the next line, so that no line is truncated."""
         try:
             self._descriptor = stream.fileno() if hasattr(select, "poll") else -1  # the agent also runs on Windows
-        except (AttributeError, OSError, ValueError):
+        except AttributeError, OSError, ValueError:
             self._descriptor = -1
 
     @property
@@ -150,7 +150,7 @@ class LogOutput:
                 else:
                     self._unwritten = line.encode(self._stream.encoding, "backslashreplace")
                     self._flush()
-            except (OSError, ValueError):  # the stream is closed
+            except OSError, ValueError:  # the stream is closed
                 self._unwritten = b""
                 self.lines_lost += 1
 

@@ -26,7 +26,7 @@ def read_resident_bytes(pids: Iterable[int]) -> int:
     return resident_bytes
 
 
-def collect_process_metrics(pids: Iterable[int]) -> list["Metric"]:
+def collect_process_metrics(pids: Iterable[int]) -> list[Metric]:
     """Collect the Prometheus `process_*` metrics: CPU seconds, memory and open files. The first PID is the parent.
 
     The CPU time of exited children is included, because a decrease would look like a counter reset.
@@ -46,5 +46,5 @@ def collect_process_metrics(pids: Iterable[int]) -> list["Metric"]:
     return list(families.values())
 
 
-def _add_to_samples(metric: "Metric", value: float) -> None:
+def _add_to_samples(metric: Metric, value: float) -> None:
     metric.samples = [sample._replace(value=sample.value + value) for sample in metric.samples]

@@ -7,7 +7,7 @@ sorting, happens in `tick` or on read.
 import math
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 INTERVAL_SECONDS: Final = 10.0
 """The length of the interval over which metrics are aggregated, as in Vault."""
@@ -22,8 +22,6 @@ _RING_MASK: Final = RING_SIZE - 1
 QUANTILES: Final = (0.5, 0.9, 0.99)
 
 Labels = tuple[tuple[str, str], ...]
-S = TypeVar("S")
-K = TypeVar("K", bound=Hashable)
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,7 +203,7 @@ class DelegatingSummary(_BaseSummary):
         return [value * self._scale for value in self._source.get_latest(count)]
 
 
-class BoundedSeries(Generic[K, S]):
+class BoundedSeries[K: Hashable, S]:
     """One series per key, up to `limit` series. `rejected_count` counts the lookups of keys beyond the limit."""
 
     __slots__ = ("_create_series", "_limit", "by_key", "rejected_count")

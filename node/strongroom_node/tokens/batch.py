@@ -101,7 +101,7 @@ def decrypt_token(key: bytes, token: str, token_key: str, namespace_id: str = ""
     try:
         packed = _derive_cipher(key, header).decrypt(header[-_NONCE_BYTES:], blob[_HEADER_BYTES:], _CONTEXT + header)
         claims = _DECODER.decode(packed)
-    except (InvalidTag, msgspec.DecodeError):
+    except InvalidTag, msgspec.DecodeError:
         return None
     # Batch tokens are never issued with the root policy, so a token that has it was forged with a stolen key.
     return None if ROOT_POLICY in claims.policies else _build_entry(claims, token_key, namespace_id)

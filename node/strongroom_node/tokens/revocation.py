@@ -51,11 +51,11 @@ LeaseDetacher = Callable[[TokenEntry, Lease], Lease]
 class _Revocation(NamedTuple):
     """A token to revoke, and the index entry in `parent_tree` through which it was found, if any."""
 
-    tree: "TokenTree"
+    tree: TokenTree
     key: str
     detach: LeaseDetacher | None
     index_key: str = ""
-    parent_tree: "TokenTree | None" = None
+    parent_tree: TokenTree | None = None
 
 
 class TokenTree:

@@ -118,7 +118,7 @@ def extract_stored_token(token: str) -> str:
     try:
         signed_message = decode_message(decode_base64url(token[len(SERVICE_PREFIX) :]))
         return _get_string(decode_message(_list_bytes(signed_message, 3)[-1]), 1) or token
-    except (Base64Invalid, ProtobufInvalid, UnicodeDecodeError, IndexError):
+    except Base64Invalid, ProtobufInvalid, UnicodeDecodeError, IndexError:
         return token
 
 
@@ -139,7 +139,7 @@ def decrypt_batch_token(keys_by_term: Mapping[int, bytes], token: str) -> VaultB
             return None
         claims = AESGCM(key).decrypt(frame[_NONCE_OFFSET:_CIPHERTEXT_OFFSET], frame[_CIPHERTEXT_OFFSET:], None)
         return _parse_claims(decode_message(claims))
-    except (BadRequest, InvalidTag, ValueError):
+    except BadRequest, InvalidTag, ValueError:
         return None
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.usage.rollup import (
@@ -18,8 +18,6 @@ from strongroom_node.usage.totals import Counter, CounterTable, decode_chunk, en
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import VALUE_BYTES_MAX
 from strongroom_storage.view import StorageView
-
-T = TypeVar("T")
 
 PERIOD_COUNTERS_MAX: Final = 200_000
 """Maximum number of counters in a merged hour or day, or in a query result.
@@ -50,7 +48,7 @@ class CounterStore:
                 tx.put(_create_record_name(MINUTE, start).key, record)
         await tx.commit()
 
-    async def reduce(
+    async def reduce[T](
         self, since: float, create: Callable[[], T], add: Callable[[T, list[Counter]], None], *, resolution: int = 0
     ) -> T:
         """Fold the counters whose last request was at or after `since` into `create()`, with one `add` per chunk.

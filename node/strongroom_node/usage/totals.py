@@ -88,7 +88,7 @@ class Total(msgspec.Struct, frozen=True, array_like=True, gc=False):
     first_time: int = msgspec.field(name="first")
     last_time: int = msgspec.field(name="last")
 
-    def merge(self, other: "Total") -> "Total":
+    def merge(self, other: Total) -> Total:
         """Return the sum of this total and `other`."""
         return Total(
             self.requests + other.requests, min(self.first_time, other.first_time), max(self.last_time, other.last_time)

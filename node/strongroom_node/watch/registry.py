@@ -69,7 +69,7 @@ class Watch:
 
     def __init__(
         self,
-        registry: "WatchRegistry",
+        registry: WatchRegistry,
         token: str,
         timeout_seconds: float,
         check: Callable[[Pacer], Awaitable[Result | None]],
@@ -282,5 +282,5 @@ class WatchRegistry:
 async def _check_watch(watch: Watch, pacer: Pacer) -> Result | None:
     try:
         return await watch.check(pacer)
-    except (RequestError, StorageError):
+    except RequestError, StorageError:
         return build_empty_result(STATE_UNREADABLE)

@@ -57,7 +57,7 @@ class _Counters(NamedTuple):
 class Autoscaler:
     """Sizes a pool while `run` is active. It reads existing counters, and adds no work to a request."""
 
-    def __init__(self, pool: ScalablePool, core: "Core", listeners: Sequence[Listener], workers_max: int) -> None:
+    def __init__(self, pool: ScalablePool, core: Core, listeners: Sequence[Listener], workers_max: int) -> None:
         self._pool = pool
         self._core = core
         self._workers_max = workers_max

@@ -86,7 +86,7 @@ class Channel:
     def _has_room_for_socket(self) -> bool:
         try:
             unread_bytes = int.from_bytes(fcntl.ioctl(self._socket, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
-        except (OSError, ValueError):  # a sandbox without this ioctl, or a closed channel, on which sending fails
+        except OSError, ValueError:  # a sandbox without this ioctl, or a closed channel, on which sending fails
             return True
         return unread_bytes < self._socket_backlog_bytes_max
 

@@ -63,7 +63,7 @@ class WorkerHandlers:
 
     def __init__(
         self,
-        core: "Core",
+        core: Core,
         listeners: Sequence[Listener],
         log: ServerLog,
         store_directory: str,
@@ -94,7 +94,7 @@ class WorkerHandlers:
             AUDIT_SPOOL_END[KIND_FIELD]: self._collect_audit_spool,
         }
 
-    async def handle_message(self, process: "WorkerProcess", forwarded: ForwardedRequest) -> ForwardedResponse:
+    async def handle_message(self, process: WorkerProcess, forwarded: ForwardedRequest) -> ForwardedResponse:
         """Dispatch a worker's message by kind, and return the reply."""
         try:
             return await self._handlers_by_kind[forwarded.header[KIND_FIELD]](process, forwarded.payload)
@@ -113,7 +113,7 @@ class WorkerHandlers:
         if (backend := self._core.store.shared_backend) is not None:
             backend.report_mismatch()
 
-    def write_log_message(self, process: "WorkerProcess", message: bytes) -> None:
+    def write_log_message(self, process: WorkerProcess, message: bytes) -> None:
         """Write a worker's log message."""
         log_message = msgpack.decode(message[len(LOG_MESSAGE) :], type=WorkerLogMessage)
         if LEVELS[log_message.level] >= self._log.get_threshold(log_message.name):
@@ -125,14 +125,14 @@ class WorkerHandlers:
         """Tell the workers whether the node passes its health check."""
         self._shared_memory.is_unhealthy = not self.listeners[0].responder.is_healthy()
 
-    def release_spool(self, process: "WorkerProcess") -> None:
+    def release_spool(self, process: WorkerProcess) -> None:
         """Start collecting the rest of an exited worker's audit spool."""
         self._track_hung_write(process, is_hung=False)
         self._core.audit_manager.worker_spools.release_directory(process.spool_directory)
 
     # --- handlers by message kind
 
-    async def _handle_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
+    async def _handle_request(self, _process: WorkerProcess, payload: bytes) -> ForwardedResponse:
         self.forwarded_count += 1
         request = decode_request(payload, defer_forwarded_body)
         try:
@@ -143,7 +143,7 @@ class WorkerHandlers:
             response = build_request_error_response(error, request)
         return pack_response(response, request.index)
 
-    async def _handle_local_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
+    async def _handle_local_request(self, _process: WorkerProcess, payload: bytes) -> ForwardedResponse:
         listener_index, method, headers, path, query, body = msgpack.decode(
             payload, type=tuple[int, str, dict[str, str], str, str, bytes]
         )
@@ -151,7 +151,7 @@ class WorkerHandlers:
         response = self.listeners[listener_index].responder.handle_local_endpoint(head, body, path, query)
         return pack_response(response if isinstance(response, EncodedResponse) else await response)
 
-    async def _build_startup_settings(self, process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
+    async def _build_startup_settings(self, process: WorkerProcess, _payload: bytes) -> ForwardedResponse:
         """Return a worker's startup settings, including the root key. Raises BarrierSealed."""
         core = self._core
         startup_settings = StartupSettings(
@@ -164,14 +164,14 @@ class WorkerHandlers:
         )
         return ForwardedResponse({}, msgpack.encode(startup_settings))
 
-    async def _export_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
+    async def _export_root_key(self, _process: WorkerProcess, _payload: bytes) -> ForwardedResponse:
         """Return the new root key after a rotation, encrypted.
 
         Raises BarrierSealed, or NotActive if this process has not received the key yet.
         """
         return ForwardedResponse({}, self._core.components.barrier.keys.export_root_key())
 
-    async def _build_settings_response(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
+    async def _build_settings_response(self, _process: WorkerProcess, _payload: bytes) -> ForwardedResponse:
         return ForwardedResponse({}, msgpack.encode(self._collect_settings()))
 
     def _collect_settings(self) -> WorkerSettings:
@@ -179,12 +179,12 @@ class WorkerHandlers:
             [serialize_listener(listener.settings) for listener in self.listeners], self._log.lowest_threshold
         )
 
-    async def _store_audit_records(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
+    async def _store_audit_records(self, _process: WorkerProcess, payload: bytes) -> ForwardedResponse:
         """Store a worker's audit records in the spool, the node's durable queue of audit records."""
         records = msgpack.decode(payload, type=list[tuple[str, bytes]])
         return await self._wait_for_audit_write(self._core.audit_manager.writer.record(records))
 
-    async def _collect_audit_spool(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
+    async def _collect_audit_spool(self, process: WorkerProcess, payload: bytes) -> ForwardedResponse:
         end = msgpack.decode(payload, type=SpoolPosition)
         collector = self._core.audit_manager.worker_spools
         try:
@@ -208,7 +208,7 @@ class WorkerHandlers:
     def _publish_audit_state(self) -> None:
         self._shared_memory.is_audit_rejecting = self._core.audit_manager.writer.is_rejecting
 
-    async def _record_report(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
+    async def _record_report(self, process: WorkerProcess, payload: bytes) -> ForwardedResponse:
         """Add a worker's report to the node's metrics and in-flight requests."""
         report = msgpack.decode(payload, type=WorkerReport)
         process.missed_reports, process.in_flight = 0, report.in_flight
@@ -241,7 +241,7 @@ class WorkerHandlers:
         for error, count in report.errors:
             metrics.recent_errors.record(error, count)
 
-    def _record_audit_report(self, process: "WorkerProcess", report: WorkerAuditReport) -> None:
+    def _record_audit_report(self, process: WorkerProcess, report: WorkerAuditReport) -> None:
         audit_manager = self._core.audit_manager
         audit_manager.broker.request_failures += report.request_failures
         audit_manager.broker.response_failures += report.response_failures
@@ -250,7 +250,7 @@ class WorkerHandlers:
         process.spool_bytes = report.spool_bytes
         self._track_hung_write(process, is_hung=report.is_disk_hung)
 
-    def _track_hung_write(self, process: "WorkerProcess", *, is_hung: bool) -> None:
+    def _track_hung_write(self, process: WorkerProcess, *, is_hung: bool) -> None:
         """Count a worker's hung write as an overdue operation of the node, because both use the same disk."""
         disk_watch = self._core.store.disk_watch
         operation = f"audit spool of worker {process.pid}"

@@ -49,7 +49,7 @@ class WorkerPool:
 
     def __init__(
         self,
-        core: "Core",
+        core: Core,
         backend: LMDBBackend,
         handlers: WorkerHandlers,
         shared_memory: NodeSharedMemory,

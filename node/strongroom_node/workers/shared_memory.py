@@ -66,7 +66,7 @@ class NodeSharedMemory:
         self._int64_view[_UNHEALTHY_INDEX] = is_unhealthy
 
     @property
-    def clock_offset(self) -> "memoryview[float]":
+    def clock_offset(self) -> memoryview[float]:
         """Return the memory for `NodeClock.share_offset`."""
         return self._memory[_CLOCK_OFFSET].cast("d")
 

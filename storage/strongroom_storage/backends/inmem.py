@@ -53,7 +53,7 @@ class InmemBackend:
                 del records[key]
         self.epoch += 1
 
-    def open_read_view(self) -> "InmemReadView":
+    def open_read_view(self) -> InmemReadView:
         """Return a point-in-time copy of all keys and records."""
         return InmemReadView(list(self._records.items()))
 

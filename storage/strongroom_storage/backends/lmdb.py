@@ -319,7 +319,7 @@ class LMDBBackend:
         """Release some mapped pages if too many are resident, and return the seconds until the next call."""
         return self._resident_limit.enforce()
 
-    def open_read_view(self) -> "LMDBReadView":
+    def open_read_view(self) -> LMDBReadView:
         """Return a point-in-time view for any one thread to read. No page is reused until it is closed.
 
         The store closes the view if that takes too much of the disk. No other process may be writing to the store.
@@ -426,7 +426,7 @@ class LMDBReadView:
         *,
         open_pages: Callable[[], PageReader],
         on_corrupt: Callable[[], None],
-        on_close: Callable[["LMDBReadView"], None],
+        on_close: Callable[[LMDBReadView], None],
     ) -> None:
         self._transaction: Any = transaction
         self.transaction_id: int = transaction.id()

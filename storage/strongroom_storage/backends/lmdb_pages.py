@@ -106,7 +106,7 @@ class PageReader:
             if not is_key_valid or count >= len(value) // _NUMBER_BYTES:
                 raise self._build_error("its free list is malformed")
             numbers = unpack_from(f"<{count}Q", value, _NUMBER_BYTES)
-            if not all(map(gt, (self._meta.page_count, *numbers), numbers)):
+            if not all(map(gt, (self._meta.page_count, *numbers), numbers, strict=False)):
                 raise self._build_error("its free list is out of order")
             for number in numbers:
                 if number < self._file_pages or number in unwritten_pages:
@@ -162,7 +162,7 @@ class PageReader:
             if depth > 1:
                 keys[0] = low  # LMDB ignores the first key of a branch
             next_keys = [*keys[1:], high]
-            if keys[0] < low or not all(map(lt, keys, next_keys)):
+            if keys[0] < low or not all(map(lt, keys, next_keys, strict=False)):
                 raise self._build_error(f"the keys of page {number} are out of order, near {format_key(keys[0])}")
             if depth > 1:
                 children = zip(values, keys, next_keys, strict=True)

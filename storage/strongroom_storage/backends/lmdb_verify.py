@@ -46,7 +46,7 @@ def matches_digest(file: Path) -> bool:
     """Return whether a store's file exists, is intact and has a current digest."""
     try:
         return verify_file(file).has_digest
-    except (StoreCorrupt, FileNotFoundError):
+    except StoreCorrupt, FileNotFoundError:
         return False
 
 
@@ -106,7 +106,7 @@ def read_digest_position(file: Path) -> tuple[int, int]:
     try:
         with open_pages(file) as pages:
             key, record = next(pages.read_records(), (b"", b""))
-    except (StoreCorrupt, FileNotFoundError):
+    except StoreCorrupt, FileNotFoundError:
         return 0, 0
     stored = decode_digest(record) if key == DIGEST_KEY else None
     position = b"" if stored is None else stored.position

@@ -47,7 +47,7 @@ class ResidentLimit:
             if _count_resident_file_pages() * _PAGE_BYTES <= self._resident_bytes_max:
                 return CHECK_INTERVAL_SECONDS
             size = self._file.stat().st_size  # release nothing if the file has been moved
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             return CHECK_INTERVAL_SECONDS
         self._mapping = self._mapping or find_mapping(self._file)
         if self._mapping is None:

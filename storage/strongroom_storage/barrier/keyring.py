@@ -98,7 +98,7 @@ class Keyring:
         rotation = [self.rotation.operations_max, self.rotation.interval_seconds, self.rotation.is_enabled]
         return codec.pack({"terms": terms, "rotation": rotation})
 
-    def extends(self, other: "Keyring") -> bool:
+    def extends(self, other: Keyring) -> bool:
         """Return whether this keyring has every term of another, with the same key."""
         keys = {term.term: term.key for term in self.terms}
         return all(keys.get(term.term) == term.key for term in other.terms)

@@ -70,7 +70,7 @@ def _parse_envelope(envelope: bytes) -> tuple[WrappedKey, int]:
         wrapped_key_offset = length_offset + _LENGTH.size
         body_offset = wrapped_key_offset + _LENGTH.unpack_from(envelope, length_offset)[0]
         key_id = envelope[key_id_offset:length_offset].decode()
-    except (IndexError, ValueError, error):
+    except IndexError, ValueError, error:
         raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE) from None
     if body_offset > len(envelope):
         raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE)

@@ -408,13 +408,13 @@ async def send_raw(active: ActiveNode, tls: ssl.SSLContext, data: bytes) -> byte
     """Connect without a `ForwardSender`, send `data`, and read until the connection closes."""
     try:
         reader, writer = await asyncio.open_connection(HOST, active.listener.port, ssl=tls, server_hostname="x")
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return b""
     try:
         writer.write(data)
         async with asyncio.timeout(60):
             return await reader.read()
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return b""
     finally:
         writer.transport.abort()

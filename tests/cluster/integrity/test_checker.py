@@ -40,7 +40,7 @@ async def test_check_repairs_one_file_during_writes(node, part: str, key: bytes,
             count += 1
             try:
                 await node.put(name, b"%d" % count)
-            except (LogBusy, NotActive):  # the node is quarantined; `assert_intact` checks that none took effect
+            except LogBusy, NotActive:  # the node is quarantined; `assert_intact` checks that none took effect
                 assert part == "store"
                 await asyncio.sleep(0)
 

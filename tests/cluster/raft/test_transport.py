@@ -125,14 +125,14 @@ async def send_raw(server: ListeningTransport, context: ssl.SSLContext, data: by
     """Connect without a transport, send `data`, and return everything received until the connection closes."""
     try:
         reader, writer = await asyncio.open_connection("127.0.0.1", server.port, ssl=context, server_hostname="x")
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return b""
     received = b""
     try:
         writer.write(data)
         async with asyncio.timeout(60):
             received = await reader.read()
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         pass
     finally:
         writer.transport.abort()

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from drills import upgrades
 from drills.clocks import CLOCK_FILE
@@ -38,8 +38,6 @@ PLANTS = Path(__file__).with_name("plants")
 RAFT = "sys/storage/raft"
 ID_HEADER = "x-robustness-id"
 ID_PATTERN = re.compile(r"request-\d+")
-
-T = TypeVar("T")
 
 
 def list_plants() -> list[str]:
@@ -194,7 +192,7 @@ class Site(Cluster):
                     audited_ids.update(ID_PATTERN.findall(line))
         return audited_ids
 
-    def wait(self, condition: Callable[[], T], what: str, seconds: float = 0.0) -> T:
+    def wait[T](self, condition: Callable[[], T], what: str, seconds: float = 0.0) -> T:
         """Retry until `condition` returns a true value, and return it. Raises Violation, also if a node exits."""
         deadline = time.monotonic() + (seconds or self.patience)
         last_error = ""

@@ -153,7 +153,7 @@ class Client:
             with self.connection.getresponse() as response:
                 response.read()
                 return response.status == 204
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self.connection.close()
             return False
 

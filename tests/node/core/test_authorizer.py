@@ -92,7 +92,7 @@ async def send_to_pipeline(node, request):
     """Return how the pipeline treats a request. Its engine is never called."""
     try:
         await node.core.dispatcher.handle(request)
-    except (PolicyDenied, BadRequest):
+    except PolicyDenied, BadRequest:
         return "denied"
     except PermissionDenied as error:
         return "conditional" if "MFA" in str(error) else str(error)

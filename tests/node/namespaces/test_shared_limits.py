@@ -29,7 +29,7 @@ class SlowServer:
     async def call(self, send, *_arguments):
         try:
             await send()
-        except (web.WebRequestFailed, ACMEProblem):
+        except web.WebRequestFailed, ACMEProblem:
             self.outcomes.put_nowait("rejected")
 
 

@@ -38,7 +38,7 @@ async def read_usage(node, prefix):
 async def is_readable(node, path, token="root"):
     try:
         return bool((await node.request("read", path, token)).data)
-    except (NotFound, PermissionDenied):
+    except NotFound, PermissionDenied:
         return False
 
 

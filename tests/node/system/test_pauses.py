@@ -89,7 +89,7 @@ async def measure_stall(core, operation, path, data):
         try:
             async with asyncio.timeout(60):
                 await core.dispatcher.handle(request)
-        except (RequestError, StorageError, TimeoutError):
+        except RequestError, StorageError, TimeoutError:
             pass
     return stalls.longest
 

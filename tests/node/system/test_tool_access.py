@@ -81,7 +81,7 @@ class Case:
             response = await self.node.request(operation, path, self.token, **data)
         except PermissionDenied:
             return None
-        except (BadRequest, NotFound):
+        except BadRequest, NotFound:
             return {}
         if response is not None and response.wrap_info is not None:
             await self.node.request(

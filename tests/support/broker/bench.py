@@ -118,7 +118,7 @@ class Client:
 class RunningBroker:
     """A broker as its callers know it. `variables` is the environment of a program, if `run` would start one."""
 
-    bench: "BrokerBench"
+    bench: BrokerBench
     port: int
     password: str
     ca_pem: str

@@ -52,7 +52,7 @@ class Step(Exchange, frozen=True):
     differs: dict[str, Any] = {}
     match: dict[str, str] = {}
 
-    def bind(self, variables: Mapping[str, Any]) -> "Step":
+    def bind(self, variables: Mapping[str, Any]) -> Step:
         """Return this step with each `${name}` replaced. A raw body stays unchanged."""
         return Step(**_substitute(msgspec.structs.asdict(self), variables) | {"raw": self.raw})
 

@@ -79,7 +79,7 @@ class FakeHSM:
         key = await self._find_key(settings)
         try:
             return key.decrypt(ciphertext[:12], ciphertext[12:], associated_data)
-        except (InvalidTag, ValueError, AttributeError):
+        except InvalidTag, ValueError, AttributeError:
             raise BadRequest("the ciphertext is invalid") from None
 
     async def _find_key(self, settings):

@@ -32,7 +32,7 @@ CLIENT_ID, CLIENT_SECRET = "strongroom", "s3cret &+%:"
 
 @dataclass
 class _Client(ClientMixin):
-    provider: "OpenIDProvider"
+    provider: OpenIDProvider
 
     def get_client_id(self):
         return CLIENT_ID

@@ -81,7 +81,7 @@ class ScriptedServer(LoopbackServer):
                 writer.write(response)
                 if response == DISCONNECT or b"Connection: close" in response:
                     return
-        except (asyncio.IncompleteReadError, OSError):
+        except asyncio.IncompleteReadError, OSError:
             pass
 
 

@@ -142,7 +142,7 @@ class System:
         """There are no policies here: every caller is like the root token."""
         return True
 
-    def prepare_intent(self, request: Request, secret: Secret, **how: Any) -> "DirectIntent":
+    def prepare_intent(self, request: Request, secret: Secret, **how: Any) -> DirectIntent:
         """Behave as the node does for a caller that may hold leases."""
         return DirectIntent(self.view, request, secret)
 

@@ -68,7 +68,7 @@ class Accounts:
     torn_down: set[str] = field(default_factory=set)
     """The full paths of the mounts whose objects without a lease were deleted."""
 
-    def install(self, node) -> "Accounts":
+    def install(self, node) -> Accounts:
         kind = EngineType(
             name="accounts",
             summary="Creates accounts.",

@@ -68,7 +68,7 @@ class Observer:
         self.log.on_applied.append(partial(self._follow, self.barrier.keys.refresh))
         self.log.on_replaced.append(partial(self._follow, self.barrier.on_store_replaced))
 
-    async def start(self) -> "Observer":
+    async def start(self) -> Observer:
         await self.log.read_index()
         self.barrier.unseal(self._core.components.barrier.keys.root_key())
         audit_writer = self._core.audit_manager.writer

@@ -3,9 +3,6 @@
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 TIMEOUT_SECONDS = 120.0
 """Only a failing test waits this long. It allows for a busy machine."""
@@ -18,7 +15,7 @@ async def wait_until(condition: Callable[[], object], seconds: float = TIMEOUT_S
             await asyncio.sleep(0.005)
 
 
-def wait_for(condition: Callable[[], T], explain: Callable[[], object] = str, seconds: float = TIMEOUT_SECONDS) -> T:
+def wait_for[T](condition: Callable[[], T], explain: Callable[[], object] = str, seconds: float = TIMEOUT_SECONDS) -> T:
     """Block until the condition returns a true value, and return it. On a timeout, fail with `explain()`."""
     deadline = time.monotonic() + seconds
     while not (result := condition()):

@@ -25,7 +25,7 @@ FileCosts = dict[str, float]
 def _read_source(function: Callable) -> str:
     try:
         return inspect.getsource(function)
-    except (OSError, TypeError):  # a generated function
+    except OSError, TypeError:  # a generated function
         return ""
 
 

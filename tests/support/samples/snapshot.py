@@ -54,7 +54,7 @@ class SampleSnapshot:
     archive: bytes
     root_key: bytes
 
-    def rewrite(self, change: Callable[["SnapshotEditor"], object], mac_key: bytes | None = None) -> bytes:
+    def rewrite(self, change: Callable[[SnapshotEditor], object], mac_key: bytes | None = None) -> bytes:
         """Return the archive that a node would save if its store had been changed: checksums and MAC are valid."""
         backend = InmemBackend()
         contents = read_archive_records(io.BytesIO(self.archive), backend.apply, 1 << 30, lambda _done: None)

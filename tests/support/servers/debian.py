@@ -48,7 +48,7 @@ class Package:
         self.program = program
 
     @classmethod
-    def find(cls, root: Path, name: str) -> "Package | None":
+    def find(cls, root: Path, name: str) -> Package | None:
         """Return the package below `root` if it has the program, in the latest of several versions."""
         programs = sorted(root.glob(PROGRAMS[name][1]))
         return cls(root, programs[-1]) if programs else None

@@ -31,7 +31,7 @@ class Nomad:
     def call(self, method: str, path: str, body: Any = None, token: str = "") -> tuple[int, Any]:
         return request_json(method, f"{self.address}/v1/{path}", body, {"X-Nomad-Token": token or self.token}, self.tls)
 
-    def bootstrap(self) -> "Nomad":
+    def bootstrap(self) -> Nomad:
         self.token = self.call("PUT", "acl/bootstrap")[1]["SecretID"]
         return self
 

@@ -189,7 +189,7 @@ class Pod:
             url = f"{get['scheme'].lower()}://{self.address}:{get['port']}{get['path']}"
             with urllib.request.urlopen(url, timeout=probe_spec["timeoutSeconds"], context=UNVERIFIED):
                 return True
-        except (OSError, subprocess.TimeoutExpired, urllib.error.URLError):
+        except OSError, subprocess.TimeoutExpired, urllib.error.URLError:
             return False
 
     def stop(self):

@@ -46,13 +46,13 @@ class Terraform:
     variables: dict[str, Any] = field(default_factory=dict)
 
     @classmethod
-    def initialize(cls, directory: Path, environment: Mapping[str, str]) -> "Terraform":
+    def initialize(cls, directory: Path, environment: Mapping[str, str]) -> Terraform:
         """Run `terraform init` for the files in a directory."""
         terraform = cls(directory, {**configure_terraform(directory), **environment})
         terraform.run("init")
         return terraform
 
-    def copy(self, directory: Path, files: Iterable[Path], environment: Mapping[str, str]) -> "Terraform":
+    def copy(self, directory: Path, files: Iterable[Path], environment: Mapping[str, str]) -> Terraform:
         """Return a copy of this initialized directory with more files, which saves another `init`."""
         shutil.copytree(self.directory, directory, symlinks=True)
         for file in files:

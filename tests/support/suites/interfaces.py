@@ -50,7 +50,7 @@ def list_commands(*words):
 def list_parameters(function):
     try:
         return [name for name in inspect.signature(function).parameters if name not in {"self", "cls"}]
-    except (TypeError, ValueError):  # not callable, or implemented in C
+    except TypeError, ValueError:  # not callable, or implemented in C
         return []
 
 

@@ -61,7 +61,7 @@ class HvacApplication:
                 try:
                     task()
                     self._success_times[task.__name__] = start_time
-                except (requests.ConnectionError, requests.Timeout, hvac.exceptions.VaultDown):
+                except requests.ConnectionError, requests.Timeout, hvac.exceptions.VaultDown:
                     pass
                 except Exception as error:
                     self.errors.append(f"{task.__name__}: {error!r}")

@@ -30,7 +30,7 @@ def load_commit_index(directory: Path) -> int:
         content = (directory / COMMIT_INDEX_FILE).read_bytes()
         body = content[_CRC_BYTES:]
         decoded = codec.unpack(body) if int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body) else None
-    except (FileNotFoundError, StorageError):
+    except FileNotFoundError, StorageError:
         return 0
     match decoded:
         case [version, int(index)] if version == _FORMAT and index >= 0:

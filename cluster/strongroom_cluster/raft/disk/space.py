@@ -41,7 +41,7 @@ class DiskStatus(IntEnum):
     FULL = 2  # no free space, so the node accepts no entries
 
     @classmethod
-    def from_wire(cls, value: int) -> "DiskStatus":
+    def from_wire(cls, value: int) -> DiskStatus:
         """Convert the value in a message. An unknown value from a newer version means no space."""
         return cls(min(value, cls.FULL))
 

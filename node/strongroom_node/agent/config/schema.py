@@ -3,7 +3,7 @@
 import signal
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from strongroom_node.agent.config import values as agent_values
 from strongroom_node.config import values
@@ -15,7 +15,7 @@ from strongroom_node.config.telemetry import TelemetryConfig
 if TYPE_CHECKING:
     from strongroom_node.broker.config import SharedBrokerConfig
 
-Program: TypeAlias = Literal["agent", "proxy"]
+type Program = Literal["agent", "proxy"]
 
 RETRIES_DEFAULT: Final = 12
 COMMAND_TIMEOUT_SECONDS: Final = 30.0
@@ -346,5 +346,5 @@ class AgentConfig:
     listeners: tuple[AgentListener, ...] = ()
     cache: CacheConfig | None = None
     api_proxy: APIProxyConfig | None = None
-    broker: "SharedBrokerConfig | None" = None
+    broker: SharedBrokerConfig | None = None
     telemetry: TelemetryConfig = field(default_factory=TelemetryConfig)

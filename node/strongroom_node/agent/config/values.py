@@ -3,13 +3,13 @@
 import re
 import signal
 from collections.abc import Iterable
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from strongroom_node import hcl
 from strongroom_node.config import values
 from strongroom_node.hcl import HCLError, ListValue, Value
 
-AutoAuthTokenMode: TypeAlias = Literal["never", "if_missing", "force"]
+type AutoAuthTokenMode = Literal["never", "if_missing", "force"]
 """When the proxy adds the auto-auth token to a request."""
 
 _SUBSYSTEMS: Final = {

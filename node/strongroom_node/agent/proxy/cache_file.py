@@ -59,5 +59,5 @@ def decrypt_contents(file: bytes, service_account_token: bytes) -> CacheContents
     try:
         plaintext = AESGCM(key).decrypt(nonce, file[nonce_offset + _NONCE_BYTES :], service_account_token)
         return msgspec.msgpack.decode(plaintext, type=CacheContents)
-    except (InvalidTag, ValueError, msgspec.DecodeError):
+    except InvalidTag, ValueError, msgspec.DecodeError:
         raise CacheFileInvalid("the file is corrupt, or was written with a different service account token") from None

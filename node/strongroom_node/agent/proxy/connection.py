@@ -62,7 +62,7 @@ class ClientConnection:
         writer: asyncio.StreamWriter,
         config: ListenerConfig,
         handle: Handler,
-        body_sizes: "dict[ClientConnection, int]",
+        body_sizes: dict[ClientConnection, int],
     ) -> None:
         """Serve with `handle`. The listener's connections share `body_sizes`, which has the large bodies in flight."""
         self._body_sizes = body_sizes

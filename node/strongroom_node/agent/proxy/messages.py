@@ -103,7 +103,7 @@ class ProxyRequest:
         """Return the body if it is a JSON object, and otherwise an empty dict."""
         try:
             body = json.loads(self.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return {}
         return body if isinstance(body, dict) else {}
 

@@ -165,6 +165,6 @@ def compute_seconds_until_deletion(response: Response) -> float:
         return math.inf
     try:
         remaining = datetime.fromisoformat(deletion_time) - parsedate_to_datetime(response.get_header("Date"))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0.0
     return remaining.total_seconds() - 1  # `Date` is rounded down

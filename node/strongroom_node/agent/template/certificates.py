@@ -26,7 +26,7 @@ def parse_bundle(contents: bytes) -> PEMBundle:
                 bundle = replace(bundle, private_key=_encode_pem(label, der), key_digest=_hash_key(der))
             elif label == "CERTIFICATE":
                 bundle = _add_certificate(bundle, der)
-        except (ValueError, x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        except ValueError, x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
             continue
     return bundle
 

@@ -111,7 +111,7 @@ class Template:
         names = set(re.findall(r"\.(Cert|Key|Keystore)\b", source)) if "pkiCert" in source else set()
         return {"Cert", "Key"} if "Keystore" in names else names
 
-    def with_shared_certificates(self, destinations: tuple[str, ...]) -> "Template":
+    def with_shared_certificates(self, destinations: tuple[str, ...]) -> Template:
         """Return a copy that gets the same certificates as the templates of these destinations."""
         return Template(self._tree, replace(self.options, certificate_destinations=destinations))
 

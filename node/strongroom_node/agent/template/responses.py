@@ -56,7 +56,7 @@ class Secret:
         response = decode_json(self.text, Number)
         try:
             return _build_secret(response)
-        except (AttributeError, TypeError, ValueError):
+        except AttributeError, TypeError, ValueError:
             raise ValueError("the response is not a secret") from None
 
 

@@ -41,7 +41,7 @@ class Decompressor:
         """Whether `copy` works. Only zlib offers that."""
         return self.compression == "gzip"
 
-    def copy(self) -> "Decompressor":
+    def copy(self) -> Decompressor:
         """Return an independent decompressor at the same position."""
         duplicate = copy.copy(self)
         duplicate._decoder = self._decoder.copy()  # noqa: SLF001

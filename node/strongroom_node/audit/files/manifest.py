@@ -59,7 +59,7 @@ def derive_public_key(salt: bytes) -> str:
     return _derive_private_key(salt).public_key().public_bytes_raw().hex()
 
 
-def _derive_private_key(salt: bytes) -> "Ed25519PrivateKey":
+def _derive_private_key(salt: bytes) -> Ed25519PrivateKey:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey  # noqa: PLC0415
     from cryptography.hazmat.primitives.hashes import SHA256  # noqa: PLC0415
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF  # noqa: PLC0415

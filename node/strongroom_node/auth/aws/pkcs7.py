@@ -29,10 +29,10 @@ class _ASN1Node:
 
     tag: int
     value: bytes
-    children: tuple["_ASN1Node", ...]
+    children: tuple[_ASN1Node, ...]
     encoded: bytes
 
-    def get_child(self, index: int, tag: int = _SEQUENCE) -> "_ASN1Node":
+    def get_child(self, index: int, tag: int = _SEQUENCE) -> _ASN1Node:
         """Return the child at this index. Raise ValueError if it is missing or has a different tag."""
         if index >= len(self.children) or self.children[index].tag != tag:
             raise ValueError("unexpected ASN.1 structure")
@@ -83,7 +83,7 @@ def is_signed_by(certificate: x509.Certificate, signature: bytes, data: bytes, a
             key.verify(signature, data, algorithm)
         else:
             return False
-    except (InvalidSignature, UnsupportedAlgorithm):
+    except InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 

@@ -1,6 +1,6 @@
 """Verify with Resource Manager that a token's identity belongs to a resource that the role allows."""
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -18,8 +18,6 @@ from strongroom_node.auth.azure.tenant import IdentityClaims
 from strongroom_node.sdk.cloud.azure.client import AzureClient
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
-
-T = TypeVar("T")
 
 COMPUTE_API_VERSION: Final = "2022-11-01"
 IDENTITY_API_VERSION: Final = "2023-01-31"
@@ -184,7 +182,7 @@ async def _find_user_identity(client: AzureClient, group: ClaimedResource, clien
     )
 
 
-async def _fetch(client: AzureClient, resource_id: str, api_version: str, response_type: type[T]) -> T:
+async def _fetch[T](client: AzureClient, resource_id: str, api_version: str, response_type: type[T]) -> T:
     try:
         return _convert(
             await client.call_arm("GET", resource_id, api_version, operation="read a resource"), response_type
@@ -193,7 +191,7 @@ async def _fetch(client: AzureClient, resource_id: str, api_version: str, respon
         raise BadRequest(f"unable to retrieve the resource's metadata: {error}") from None
 
 
-def _convert(document: Any, response_type: type[T]) -> T:
+def _convert[T](document: Any, response_type: type[T]) -> T:
     try:
         return msgspec.convert(document, response_type)
     except msgspec.ValidationError as error:

@@ -84,5 +84,5 @@ def _decode_asn1_string(value: bytes) -> str:
     try:
         element = asn1.decode_der(asn1.TLV, value)
         return bytes(element.data).decode(_CODECS[element.tag_bytes[0]])
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return ""

@@ -222,7 +222,7 @@ def _verify_signature(leaf: x509.Certificate, issuer: x509.Certificate) -> None:
         if not _has_allowed_algorithms(leaf, issuer):
             raise CertificateUntrusted("the signature has a forbidden algorithm")
         leaf.verify_directly_issued_by(issuer)
-    except (InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError):
+    except InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError:
         raise CertificateUntrusted("signature does not match") from None
 
 
@@ -241,7 +241,7 @@ def _has_allowed_algorithms(certificate: x509.Certificate, issuer: x509.Certific
 def _has_supported_key(ca: x509.Certificate) -> bool:
     try:
         key = ca.public_key()
-    except (UnsupportedAlgorithm, ValueError):
+    except UnsupportedAlgorithm, ValueError:
         return False
     if isinstance(key, rsa.RSAPublicKey):
         return key.key_size >= _RSA_BITS_MIN

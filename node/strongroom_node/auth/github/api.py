@@ -5,7 +5,7 @@ Source: https://docs.github.com/en/rest (version 2022-11-28)
 
 import re
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -14,8 +14,6 @@ from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web.status import require_available
-
-T = TypeVar("T")
 
 BASE_URL: Final = "https://api.github.com/"
 PAGE_SIZE: Final = 100
@@ -75,7 +73,7 @@ async def fetch_organization_id(client: web.WebClient, base_url: str, name: str)
     return (await _fetch_page(client, base_url, f"orgs/{name}", "", Organization))[0].id
 
 
-async def _fetch_all_pages(
+async def _fetch_all_pages[T](
     client: web.WebClient, base_url: str, path: str, token: str, response_type: type[list[T]]
 ) -> list[T]:
     """Fetch all pages of a list. Build each URL locally, so that a Link header cannot send the token elsewhere."""
@@ -89,7 +87,7 @@ async def _fetch_all_pages(
     raise UpstreamFailed("GitHub's response has too many pages")
 
 
-async def _fetch_page(
+async def _fetch_page[T](
     client: web.WebClient, base_url: str, path: str, token: str, response_type: type[T]
 ) -> tuple[T, bool]:
     """Return one decoded response, and whether there is a next page."""

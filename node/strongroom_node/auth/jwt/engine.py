@@ -30,7 +30,7 @@ CONCURRENT_CODE_EXCHANGES_MAX: Final = 16
 class TokenIssuer:
     """The token issuer of one configuration: static public keys, or key sets fetched from a provider."""
 
-    def __init__(self, engine: "JWTEngine", config: Config) -> None:
+    def __init__(self, engine: JWTEngine, config: Config) -> None:
         """Load the static keys. Provider metadata and key sets are fetched on first use."""
         now = engine.system.now
         self.config = config

@@ -101,5 +101,5 @@ def _read_overage_url(claims: Claims, groups_claim: str) -> str:
     try:
         parts = urlsplit(endpoint)
         return f"{GRAPH_URLS[parts.netloc]}/v1.0{parts.path.removeprefix('/v1.0')}"
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise WebRequestFailed("the overage claim does not point to Microsoft Graph") from None

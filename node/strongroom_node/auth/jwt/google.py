@@ -8,7 +8,7 @@ import asyncio
 import os
 from collections import deque
 from pathlib import Path
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 from urllib.parse import urlencode
 
 import msgspec
@@ -36,8 +36,6 @@ GROUP_REQUESTS_MAX: Final = 1000
 
 Finding each group's parents takes one request. Google's default quota is 2,400 a minute.
 """
-
-T = TypeVar("T")
 
 
 class GoogleSettings(msgspec.Struct, frozen=True):
@@ -165,7 +163,7 @@ class GoogleDirectory:
             f"the group lookup exceeded {GROUP_REQUESTS_MAX} requests: lower groups_recurse_max_depth"
         )
 
-    async def _get(self, path: str, response_type: type[T], **query: str) -> T:
+    async def _get[T](self, path: str, response_type: type[T], **query: str) -> T:
         url = f"{DIRECTORY_URL}/{path}?{urlencode({name: value for name, value in query.items() if value})}"
         return await request_json(
             "GET", url, response_type, headers={"Authorization": f"Bearer {await self._access_token.get()}"}

@@ -45,7 +45,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Omit keys and secrets."""
         return f"<Config {self.oidc_discovery_url or self.jwks_url or 'with multiple keys'}>"
 
-    def split_by_key_set(self) -> "list[Config]":
+    def split_by_key_set(self) -> list[Config]:
         """Return one configuration for each remote key set (JWKS), or an empty list if the keys are static."""
         if self.jwks_pairs:
             return [

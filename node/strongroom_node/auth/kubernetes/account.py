@@ -165,7 +165,7 @@ def _has_valid_signature(token: str, pem_keys: tuple[str, ...]) -> bool:
     for pem in pem_keys:
         try:
             jws.deserialize_compact(token, load_public_key(pem), algorithms=ALGORITHMS)
-        except (JoseError, ValueError, TypeError):  # TypeError: a malformed `crit` header
+        except JoseError, ValueError, TypeError:  # TypeError: a malformed `crit` header
             continue
         return True
     return False

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -16,7 +16,6 @@ from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web.status import require_available
 
-T = TypeVar("T")
 _CALLER_TOKEN_SOURCE: Final = "the login JWT"
 _ALIAS_ANNOTATION_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
@@ -168,7 +167,7 @@ async def service_account_exists(client: KubernetesClient, namespace: str, name:
     return _decode_response(response.body, _Resource).metadata.uid == uid
 
 
-def _decode_response(body: bytes, response_type: type[T]) -> T:
+def _decode_response[T](body: bytes, response_type: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=response_type)
     except JSON_ERRORS:

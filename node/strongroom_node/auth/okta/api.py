@@ -4,7 +4,7 @@ Source: https://developer.okta.com/docs/reference/api/authn/
 """
 
 import re
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 
 import msgspec
@@ -20,8 +20,6 @@ from strongroom_node.sdk.api import (
 )
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web.status import require_available
-
-T = TypeVar("T")
 
 GROUP_PAGES_MAX: Final = 50
 """Maximum number of pages of a user's groups. It ends the loop if a server always links a next page."""
@@ -137,7 +135,7 @@ class OktaAPI:
         return response
 
 
-def _decode(response: WebResponse, response_type: type[T]) -> T:
+def _decode[T](response: WebResponse, response_type: type[T]) -> T:
     if response.status != 200:
         raise UpstreamFailed(f"Okta returned status {response.status}")
     try:

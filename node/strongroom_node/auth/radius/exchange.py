@@ -43,7 +43,7 @@ class _ResponseProtocol(asyncio.DatagramProtocol):
             is_signed = self._request.VerifyReply(reply, data, enforce_ma=True)
             if not is_signed and self._request.VerifyReply(reply, data):
                 self.timeout_reason = "its response has no Message-Authenticator (CVE-2024-3596)"
-        except (PacketError, ValueError):
+        except PacketError, ValueError:
             return
         if is_signed and not self.is_accepted.done():
             self.is_accepted.set_result(reply.code == AccessAccept)

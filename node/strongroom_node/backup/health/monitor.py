@@ -45,7 +45,7 @@ _CHECK_FAILURES: Final = (*BACKUP_FAILURES, ArchiveError, ClusterError)
 class _ScheduleHealth:
     """The latest check of a schedule, and its recent repairs. The last one replaces the snapshot at `repaired_url`."""
 
-    checker: "BackupChecker"
+    checker: BackupChecker
     result: CheckResult = field(default_factory=CheckResult)
     listing_started_at: float = 0.0
     repair_count: int = 0
@@ -158,7 +158,7 @@ class BackupMonitor:
             health.repair_count = 0
 
     async def _list_backup(
-        self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus, checker: "BackupChecker"
+        self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus, checker: BackupChecker
     ) -> CheckResult:
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_SECONDS):

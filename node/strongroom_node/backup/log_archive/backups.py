@@ -39,7 +39,7 @@ class Backup:
     last_time: int
     snapshots: tuple[StoredSnapshot, ...]
     is_superseded: bool = False
-    alternatives: tuple["Backup", ...] = ()
+    alternatives: tuple[Backup, ...] = ()
 
     async def iter_plans(self, store: ObjectStore, target: RecoveryTarget) -> AsyncGenerator[RecoveryPlan]:
         """Yield the best plan, and then the others and those of the alternatives, closest first. Raises ArchiveGap."""

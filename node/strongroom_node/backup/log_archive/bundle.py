@@ -112,7 +112,7 @@ def read_plan(bundle: BinaryIO) -> RecoveryPlan:
     try:
         plan = msgspec.msgpack.decode(_read_frame(bundle, PLAN_BYTES_MAX), type=RecoveryPlan)
         is_valid = bool(plan.segments) and all(parse_segment_name(name.path) == name for name in plan.segments)
-    except (msgspec.DecodeError, OverflowError, RecursionError, UnicodeDecodeError):
+    except msgspec.DecodeError, OverflowError, RecursionError, UnicodeDecodeError:
         is_valid = False
     if not is_valid or not math.isfinite(plan.target.time or 0.0):
         raise ArchiveError("the log bundle has an invalid plan")

@@ -50,7 +50,7 @@ class KeySet(msgspec.Struct, frozen=True, array_like=True):
         """Return the keyring, or None if this root key does not decrypt it."""
         try:
             return Keyring.decrypt(root_key, KEYRING_KEY, self.records.get(KEYRING_KEY, b"")[1:])
-        except (FrameInvalid, StoreCorrupt):
+        except FrameInvalid, StoreCorrupt:
             return None
 
 
@@ -64,7 +64,7 @@ def decode_key_set(name: KeySetName, data: bytes) -> KeySet:
     """Decode a key set without authenticating it. Raises ArchiveError, whose message lacks the subject."""
     try:
         key_set = msgspec.msgpack.decode(_split(data)[0], type=KeySet)
-    except (msgspec.DecodeError, RecursionError, UnicodeDecodeError):
+    except msgspec.DecodeError, RecursionError, UnicodeDecodeError:
         raise ArchiveError("is corrupt") from None
     if key_set.fingerprint != name.fingerprint:
         raise ArchiveError("was modified or renamed")

@@ -61,7 +61,7 @@ class SegmentName(NamedTuple):
         fields = "-".join(str(field) for field in self[1:] if field != "")
         return f"{build_segment_bound(self.time_micros)}-{fields}.seg"
 
-    def follows(self, parent: "SegmentName") -> bool:
+    def follows(self, parent: SegmentName) -> bool:
         """Return whether this segment continues `parent`."""
         is_linked = (self.timeline, self.parent_id, self.after_index) == (parent.timeline, parent.id, parent.last_index)
         return is_linked and self.time_micros > parent.time_micros

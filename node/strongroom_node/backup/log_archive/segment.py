@@ -85,7 +85,7 @@ def decrypt_segment(name: SegmentName, data: bytes, keyring: Keyring) -> Segment
         segment = _decode_segment(cipher.open(data, header + name.path.encode(), _HEADER.size))
     except FrameInvalid:
         raise ArchiveError("failed authentication: it was modified or renamed, or other keys encrypted it") from None
-    except (msgspec.DecodeError, RecursionError, UnicodeDecodeError):
+    except msgspec.DecodeError, RecursionError, UnicodeDecodeError:
         raise ArchiveError("has content that this version cannot read") from None
     if segment.storage_format > LATEST_FORMAT:
         raise ArchiveError(f"has storage format {segment.storage_format}, which needs a newer version")

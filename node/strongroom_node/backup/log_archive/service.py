@@ -74,7 +74,7 @@ class LogArchiveService:
         """Return the status of a schedule's archive. Only the active node has one."""
         return self._archivers[name][0].status if name in self._archivers else ArchiveStatus()
 
-    def get_progress(self, name: str) -> "ArchiveProgress | None":
+    def get_progress(self, name: str) -> ArchiveProgress | None:
         """Return the end of the timeline that a schedule with `archive_log` writes, if there is one."""
         return self._get_archiver(name).progress
 
@@ -182,7 +182,7 @@ class LogArchiveService:
             snapshot = SavedSnapshot(object_name, stream.index, stream.state_time, stream.sums)
             await self._get_archiver(name).add_snapshot(snapshot)
 
-    async def _record_oldest(self, name: str, anchor: "SegmentName") -> None:
+    async def _record_oldest(self, name: str, anchor: SegmentName) -> None:
         if name in self._archivers:
             await self._archivers[name][0].record_oldest_snapshot(anchor)
 
@@ -195,7 +195,7 @@ class LogArchiveService:
         schedules = self._schedules.iter_schedules()
         return {name: schedule.archive_interval for name, schedule in schedules if schedule.archive_log}
 
-    def _get_archiver(self, name: str) -> "LogArchiver":
+    def _get_archiver(self, name: str) -> LogArchiver:
         if name not in self._archivers:
             from strongroom_node.backup.log_archive.archiver import LogArchiver  # noqa: PLC0415
             from strongroom_node.backup.log_archive.writer import LogSource, WriterCache  # noqa: PLC0415

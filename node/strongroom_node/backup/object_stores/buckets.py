@@ -107,7 +107,7 @@ class AzureContainer(Struct, frozen=True, kw_only=True, omit_defaults=True, tag=
         _require_match("azure_account_name", self.azure_account_name, _AZURE_ACCOUNT, "a storage account's name")
         try:
             base64.b64decode(self.azure_account_key, validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise BadRequest("azure_account_key must be a storage account's key, in base64") from None
         if self.azure_auth_mode not in {"", *AZURE_AUTH_MODES}:
             raise BadRequest(f"azure_auth_mode must be one of {', '.join(AZURE_AUTH_MODES)}")

@@ -84,7 +84,7 @@ class BucketAccess(ABC):
                 retry_config={**_RETRY_DELAYS, "max_retries": retries},
                 credential_provider=None if self.credential is None else self._get_credential,
             )
-        except (exceptions.BaseError, ValueError):  # its message may quote a credential
+        except exceptions.BaseError, ValueError:  # its message may quote a credential
             url = self.build_url(prefix)
             raise BadRequest(
                 f"cannot open {url}: its prefix or the cloud's environment variables are invalid"

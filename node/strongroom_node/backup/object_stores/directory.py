@@ -160,7 +160,7 @@ class DirectoryObjectStore:
         try:
             with self._open_directory(prefix) as directory, os.scandir(directory) as entries:
                 names = [entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
         return sorted(name for name in names if is_valid_name(prefix + name))
 

@@ -73,7 +73,7 @@ class BucketReader:
 
     async def iter_pages(
         self, prefix: str, start_after: str = "", *, is_recursive: bool = True
-    ) -> "AsyncGenerator[list[ObjectMeta]]":
+    ) -> AsyncGenerator[list[ObjectMeta]]:
         """Yield the pages of obstore's listing. Raises ForeignName."""
         url = f"{self.url}/{prefix}"
         if not is_recursive:
@@ -82,7 +82,7 @@ class BucketReader:
             return
         stream: Any = None
 
-        async def read_page() -> "list[ObjectMeta]":
+        async def read_page() -> list[ObjectMeta]:
             nonlocal stream
             pages, stream = stream, None  # a failed stream is not used again
             if pages is None:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from strongroom_client.common.backoff import Backoff
 from strongroom_client.common.clock import SystemClock
@@ -14,8 +14,6 @@ from strongroom_node.backup.object_stores.failures import (
     classify_error,
 )
 from strongroom_node.sdk.errors import SystemUnreachable
-
-T = TypeVar("T")
 
 RESPONSE_TIMEOUTS: Final = Backoff(5.0, 120.0)
 """A lost response costs one default `archive_interval`. The timeout doubles, so that a slow service works too."""
@@ -41,7 +39,7 @@ class Retrier:
         self._has_succeeded = False
         self._next_notice_at = 0.0
 
-    async def run(self, action: str, url: str, send: Callable[[], Awaitable[T]], size: int = 0) -> T:
+    async def run[T](self, action: str, url: str, send: Callable[[], Awaitable[T]], size: int = 0) -> T:
         """Call `send`, which transfers up to `size` bytes, until no temporary error occurs. Raises RequestError."""
         deadline = _CLOCK.monotonic() + OFFLINE_RETRY_SECONDS
         attempt = 0
@@ -59,7 +57,7 @@ class Retrier:
                     raise
                 await _CLOCK.sleep(RETRY_BACKOFF.compute_delay(attempt, _CLOCK.random()))
 
-    async def run_once(
+    async def run_once[T](
         self, action: str, url: str, send: Callable[[], Awaitable[T]], timeout_seconds: float | None
     ) -> T:
         """Call `send` with a valid credential. Raises RequestError."""

@@ -68,7 +68,7 @@ class Verdict(Struct, kw_only=True):
     boot_reads: int = 0
     """The number of sample reads from the mounts that were started from the snapshot as a test."""
 
-    def with_failure(self, failure: VerificationFailed) -> "Verdict":
+    def with_failure(self, failure: VerificationFailed) -> Verdict:
         """Record why the snapshot did not pass, and return this verdict."""
         self.result = NOT_VERIFIED if failure.reason in _INCONCLUSIVE else BAD
         self.reason, self.error = failure.reason.value, str(failure)

@@ -81,7 +81,7 @@ class ExportRequest(NamedTuple):
 
     query: ExportQuery
     on_message: Callable[[ExportMessage], None]
-    get_current_keys: Callable[[], "KeyResponse"]
+    get_current_keys: Callable[[], KeyResponse]
 
 
 class KeyRequest(Struct, frozen=True):
@@ -207,7 +207,7 @@ class SnapshotVerifier:
             writer.close()
             await asyncio.to_thread(process.wait)
 
-    def _start_process(self, archive_descriptor: int, channel: socket.socket) -> "subprocess.Popen[bytes]":
+    def _start_process(self, archive_descriptor: int, channel: socket.socket) -> subprocess.Popen[bytes]:
         return subprocess.Popen(  # noqa: S603  -- this interpreter, a constant, the node's directory and a number
             (
                 sys.executable,

@@ -56,7 +56,7 @@ def _count_requests(context: Context, files: list[str], lines: Iterator[bytes]) 
     for line in lines:
         try:
             parsed = _parse_entry(line, "" if namespace == "root" else namespace)
-        except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
+        except ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError:
             malformed_count += 1
             continue
         if parsed is not None:

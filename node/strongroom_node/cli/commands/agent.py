@@ -28,7 +28,7 @@ FLAGS: Final = (
 )
 
 
-def _build_options(context: Context, program: Literal["agent", "proxy"]) -> "AgentOptions":
+def _build_options(context: Context, program: Literal["agent", "proxy"]) -> AgentOptions:
     from strongroom_node.agent.options import AgentOptions
 
     flags = context.flags
@@ -54,7 +54,7 @@ def _build_options(context: Context, program: Literal["agent", "proxy"]) -> "Age
     )
 
 
-def _list_broker_errors(config: "SharedBrokerConfig") -> list[str]:
+def _list_broker_errors(config: SharedBrokerConfig) -> list[str]:
     """List the placeholders that `run` would reject for every caller, and a certificate that does not load."""
     from strongroom_node.broker.errors import BrokerFailed
     from strongroom_node.broker.shared import load_listener_context

@@ -37,7 +37,7 @@ def list_names(context: Context, completion: Completion) -> list[str]:
     """List the names of one kind, or none if the server is unreachable or denies the request."""
     try:
         return list(_TYPES.get(completion) or _fetch_names(context, completion))
-    except (CommandFailed, ClientError):
+    except CommandFailed, ClientError:
         return []
 
 

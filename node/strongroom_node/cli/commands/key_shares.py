@@ -60,7 +60,7 @@ def resolve_key_share(streams: Streams, argument: str) -> str:
 def _decode_object(text: str) -> Mapping[str, Any]:
     try:
         document: dict[str, Any] = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise UsageFailed("Standard input starts like JSON, but is not valid JSON") from None
     return document["data"] if isinstance(document.get("data"), dict) else document
 

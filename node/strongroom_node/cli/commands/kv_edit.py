@@ -131,7 +131,7 @@ class _EditSession:
             body = {"path": self._kv.v1_path, "text": decode_document(self._file.read_bytes(), "the file")}
             context.call("", "PUT", path, body, is_wrapped=False)
             self._is_only_copy = False
-        except (CommandFailed, ValueError):
+        except CommandFailed, ValueError:
             pass
         finally:
             context.streams.print_stderr(
@@ -167,7 +167,7 @@ def _is_vim(path: str) -> bool:
         version = subprocess.check_output(  # noqa: S603  -- the user's editor
             [path, "--version"], stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, timeout=_VERSION_TIMEOUT_SECONDS
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return False
     return version.startswith((b"VIM", b"NVIM"))
 

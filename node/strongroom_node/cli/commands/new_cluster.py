@@ -65,9 +65,7 @@ def _read_settings(flags: Flags, hosts: list[str], stored: ClusterSettings) -> C
     return merge_settings(stored, requested)
 
 
-def _iter_warnings(
-    directory: OutputDirectory, generator: "ClusterGenerator", written_files: list[str]
-) -> Iterator[str]:
+def _iter_warnings(directory: OutputDirectory, generator: ClusterGenerator, written_files: list[str]) -> Iterator[str]:
     settings = generator.settings
     for name in directory.edited_files:
         yield f"{directory.path / name} was edited, so it was not updated. To regenerate it, move it away."

@@ -95,7 +95,7 @@ def _parse_signed_origin(assertion: str) -> str:
     try:
         credential = json.loads(base64.urlsafe_b64decode(assertion + "=="))
         return str(json.loads(base64.urlsafe_b64decode(credential["response"]["clientDataJSON"] + "=="))["origin"])
-    except (ValueError, LookupError, TypeError, RecursionError):
+    except ValueError, LookupError, TypeError, RecursionError:
         return ""
 
 

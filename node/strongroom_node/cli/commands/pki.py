@@ -55,7 +55,7 @@ def _evaluate_issuance_criteria(parent: dict[str, Any], child: dict[str, Any]) -
     try:
         child_certificate.verify_directly_issued_by(parent_certificate)
         is_signed = True
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         is_signed = False
     chain = [str(text).strip() for text in child.get("ca_chain") or []]
     is_in_chain = str(parent["certificate"]).strip() in chain

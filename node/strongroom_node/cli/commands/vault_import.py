@@ -97,7 +97,7 @@ def _read_source_token(context: Context) -> str:
     try:
         content = context.streams.read_bytes() if path == "-" else read_file(path)
         token = decode_document(content, "the token file").strip()
-    except (OSError, ValueError, CommandFailed):
+    except OSError, ValueError, CommandFailed:
         raise ImportFailed("-from-token-file does not name a readable text file") from None
     if not token or not (token.isascii() and token.isprintable()) or " " in token:
         raise ImportFailed("the file in -from-token-file must contain the source's token and nothing else")

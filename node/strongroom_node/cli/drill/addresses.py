@@ -74,5 +74,5 @@ def _resolve_address(address: str) -> tuple[set[str], int]:
         return set(), 0
     try:
         return {str(entry[4][0]) for entry in socket.getaddrinfo(url.hostname, port, type=socket.SOCK_STREAM)}, port
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return set(), port

@@ -42,7 +42,7 @@ def _is_unambiguous_string(dumper: yaml.SafeDumper, text: str) -> bool:
 
 def _resolve_tag(dumper: yaml.SafeDumper, text: str) -> str:
     """Return the YAML 1.1 tag of an unquoted word."""
-    return str(dumper.resolve(yaml.ScalarNode, text, (True, False)))  # type: ignore[no-untyped-call]  # untyped stub
+    return str(dumper.resolve(yaml.ScalarNode, text, (True, False)))
 
 
 def _represent_number(dumper: yaml.SafeDumper, number: Number) -> yaml.ScalarNode:

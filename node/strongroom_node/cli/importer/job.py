@@ -50,7 +50,7 @@ class ImportJob:
         self._failures: dict[str, Outcome] = {}
 
     @classmethod
-    async def connect(cls, source: ReadOnlyServer, target: TargetServer, state_path: str) -> "ImportJob":
+    async def connect(cls, source: ReadOnlyServer, target: TargetServer, state_path: str) -> ImportJob:
         """Read both cluster IDs before sending any token, and check that the target allows an import."""
         cluster_ids = [await source.read_cluster_id(), await target.read_cluster_id()]
         if cluster_ids[0] == cluster_ids[1] and source.namespace == target.namespace:

@@ -32,7 +32,7 @@ def _normalize_time(text: object) -> str:
     """Return an RFC 3339 time in UTC and whole seconds, because the servers differ in time zone and precision."""
     try:
         return datetime.fromisoformat(str(text)).astimezone(UTC).isoformat(timespec="seconds")
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise NotImportable("the policy expires, but its expiration is not an RFC 3339 time") from None
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
-from typing import Final, TypeVar
+from typing import Final
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -21,7 +21,6 @@ _CLOCK_SKEW: Final = timedelta(hours=1)
 _COMMON_NAME_LENGTH_MAX: Final = 64  # RFC 5280
 
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey
-_Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
 
 def generate_key() -> bytes:
@@ -37,7 +36,7 @@ def parse_key(pem: bytes, name: str) -> PrivateKey:
         key = serialization.load_pem_private_key(pem, None)
     except TypeError:
         raise UsageFailed(f"{name} is encrypted; pass a CA's key as -ca-key=<(openssl pkey -in FILE)") from None
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise UsageFailed(diagnose_pem(pem, name, KEY) or f"{name} has no valid private key in PEM") from None
     if not isinstance(key, PrivateKey):
         raise UsageFailed(f"{name} must be an ECDSA, RSA or Ed25519 key")
@@ -86,7 +85,7 @@ class CAChain:
         """Check that this is the issuing CA's key."""
         return key.public_key() == self._chain[0].public_key()
 
-    def has_same_root(self, other: "CAChain") -> bool:
+    def has_same_root(self, other: CAChain) -> bool:
         """Check that both roots have the same key."""
         return self.root.public_key() == other.root.public_key()
 
@@ -98,7 +97,7 @@ class CAChain:
         """Check whether a client that has only this root can verify a node's chain."""
         return any(_is_issued_by(certificate, self.root) for certificate in certificates)
 
-    def check_successor_of(self, old: "CAChain") -> None:
+    def check_successor_of(self, old: CAChain) -> None:
         """Raise UsageFailed unless this is another root, which clients can trust beside the old one."""
         if self.has_same_root(old):
             raise UsageFailed("-ca-cert has the key of the current root CA; use it with -renew instead of -rotate-ca")
@@ -179,7 +178,9 @@ def _build_san(host: Host) -> x509.GeneralName:
     return x509.DNSName(host.name) if host.address is None else x509.IPAddress(host.address)
 
 
-def _find_extension(certificate: x509.Certificate, kind: type[_Extension]) -> _Extension | None:
+def _find_extension[Extension: x509.ExtensionType](
+    certificate: x509.Certificate, kind: type[Extension]
+) -> Extension | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
@@ -191,7 +192,7 @@ def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bo
         return certificate.issuer == certificate.subject
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 

@@ -187,7 +187,7 @@ class OutputDirectory:
                 f"{path} is corrupt at line {error.lineno}, column {error.colno}: {error.msg}. "
                 "To forget a host, use -remove instead of editing this file"
             ) from None
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             raise UsageFailed(message) from None
         has_types = all(
             type(getattr(settings, name)) is type(value) for name, value in asdict(ClusterSettings()).items()

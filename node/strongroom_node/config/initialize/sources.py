@@ -118,7 +118,7 @@ def convert_value(value: Any, type_name: str) -> Any:
     """Convert a value to an `eval_type`, as leniently as OpenBao. A ValueError never quotes the value."""
     try:
         return _CONVERTERS[type_name](value)
-    except (ValueError, TypeError, KeyError, OverflowError):
+    except ValueError, TypeError, KeyError, OverflowError:
         raise ValueError(f"the value cannot be converted to {type_name}") from None
 
 

@@ -85,7 +85,7 @@ class ApprovalStep:
         events: ScopedEventSender,
         now: Callable[[], float],
         run_request: Callable[[Request], Awaitable[Response | None]],
-        find_issuing_namespace_step: Callable[[str], "ApprovalStep | None"],
+        find_issuing_namespace_step: Callable[[str], ApprovalStep | None],
     ) -> None:
         self.store = store
         self._acl_resolver = acl_resolver

@@ -1,13 +1,11 @@
 """Request bodies of init, unseal, rekey, generate-root and join. As in Go, a JSON null means "not provided"."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
-
-B = TypeVar("B", bound=msgspec.Struct)
 
 
 class InitBody(msgspec.Struct):
@@ -98,7 +96,7 @@ class JoinBody(msgspec.Struct):
         return "<JoinBody>"
 
 
-def parse_body(body_type: type[B], body: object) -> B:
+def parse_body[B: msgspec.Struct](body_type: type[B], body: object) -> B:
     """Convert `body` to `body_type`. Names are case-insensitive, and most unknown ones ignored. Raises BadRequest."""
     if body is None:
         body = {}

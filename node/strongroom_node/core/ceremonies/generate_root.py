@@ -148,7 +148,7 @@ class GenerateRoot:
                 if attempt.otp:
                     return base64.b64encode(mask_token(token, attempt.otp)).decode().rstrip("=")
                 return base64.b64encode(parse_recipient(attempt.pgp_key).encrypt(token.encode())).decode()
-        except (BadRequest, SealError, RuntimeError):
+        except BadRequest, SealError, RuntimeError:
             await self._revoke_token(token)
             raise
 

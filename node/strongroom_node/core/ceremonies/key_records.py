@@ -3,7 +3,7 @@
 import asyncio
 import hmac
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from strongroom_cluster.network.join import derive_join_key
 from strongroom_node.core.ceremonies.recovery_key import RecoveryPublicKey, derive_public_key, encode_record
@@ -30,8 +30,6 @@ from strongroom_storage.seal.errors import SealError, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import ShareConfig
 
-T = TypeVar("T")
-
 KeyRecords = dict[str, bytes | None]
 """Plain records by path; None deletes one."""
 
@@ -39,7 +37,7 @@ KeyRecords = dict[str, bytes | None]
 _AUTO_UNSEAL_SHARES: Final = ShareConfig(1, 1)
 
 
-async def call_each_seal(
+async def call_each_seal[T](
     members: Sequence[NamedSeal], call: Callable[[NamedSeal], Awaitable[T]]
 ) -> tuple[dict[str, T], dict[str, BaseException]]:
     """Call all seals concurrently, and return the results and the SealErrors, each by the seal's name."""
@@ -56,7 +54,7 @@ async def call_each_seal(
     return results, errors
 
 
-async def call_all_seals(members: Sequence[NamedSeal], call: Callable[[NamedSeal], Awaitable[T]]) -> list[T]:
+async def call_all_seals[T](members: Sequence[NamedSeal], call: Callable[[NamedSeal], Awaitable[T]]) -> list[T]:
     """Call all seals concurrently, and return their results. Raises SealError, which names each seal that failed."""
     if len(members) == 1:
         return [await call(members[0])]

@@ -22,7 +22,7 @@ def explain_unusable_key(encoded_key: bytes, now: datetime) -> str:
     """Return the causes and remedies for a key that parses, but has no subkey that can be used for encryption."""
     try:
         causes = dict.fromkeys(_iter_causes(list(PacketPile.from_bytes(encoded_key)), now))
-    except (RuntimeError, ValueError):
+    except RuntimeError, ValueError:
         causes = {}
     return "; ".join(causes) or f"it has no valid subkey for encryption: {_ADD_SUBKEY}"
 

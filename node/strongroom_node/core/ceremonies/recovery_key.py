@@ -71,7 +71,7 @@ def decrypt_root_key(record: bytes, recovery_key: bytes) -> bytes:
     """Return the root key. Raises UnwrapFailed for a wrong recovery key or a modified record."""
     try:
         return _create_suite().decrypt(_split_record(record)[1], _derive_private_key(recovery_key), _HPKE_INFO)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         raise UnwrapFailed(MISMATCH_MESSAGE) from None
 
 
@@ -95,7 +95,7 @@ def _create_cipher(root_key: bytes) -> AEAD:
     return AEAD(hmac.digest(root_key, _PUBLIC_KEY_CONTEXT, "sha256"))
 
 
-def _create_suite() -> "Suite":
+def _create_suite() -> Suite:
     from cryptography.hazmat.primitives import hpke  # noqa: PLC0415 -- most servers never need it
 
     return hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_256_GCM)

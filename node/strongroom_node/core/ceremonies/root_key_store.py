@@ -10,7 +10,7 @@ import asyncio
 import hmac
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from strongroom_node.core.ceremonies import key_records, recovery_key, rewrap
 from strongroom_node.core.ceremonies.key_records import KeyRecords
@@ -42,8 +42,6 @@ from strongroom_storage.seal.copies import COPIES_MAX, SealCopy
 from strongroom_storage.seal.errors import CeremonyRejected, SealConfigInvalid, SealError, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import KEY_BYTES, ShareConfig
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +82,7 @@ class RootKeyStore:
         self._lock = asyncio.Lock()
         self._step_tasks: set[asyncio.Future[Any]] = set()
 
-    async def run_exclusive(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def run_exclusive[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Run one ceremony step under the lock and to completion, even if the caller is canceled.
 
         Otherwise a rekey could stop after its commit but before it updates the root key in memory. The next keyring
@@ -438,7 +436,7 @@ class RootKeyStore:
             return None
         return verifier
 
-    async def _run_locked(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def _run_locked[T](self, step: Callable[[], Awaitable[T]]) -> T:
         async with self._lock:
             return await step()
 

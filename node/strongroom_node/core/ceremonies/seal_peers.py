@@ -76,7 +76,7 @@ async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, pr
         name = f"{node_id} at {peer.api_address}" if peer.api_address else node_id
         try:
             response = await peer.send({KIND_FIELD: kind, _SEAL_TYPE_FIELD: seal_type}, probe, PEER_TIMEOUT_SECONDS)
-        except (ForwardRejected, ForwardOutcomeUnknown):
+        except ForwardRejected, ForwardOutcomeUnknown:
             response = ForwardedResponse({}, b"")
         if _RESULT_FIELD not in response.header:
             return f"{name}: unreachable or sealed"

@@ -51,7 +51,7 @@ class StoredKeys:
         self.get = get
 
     @classmethod
-    def from_backend(cls, get_record: Callable[[bytes], bytes | None]) -> "StoredKeys":
+    def from_backend(cls, get_record: Callable[[bytes], bytes | None]) -> StoredKeys:
         """Copy the key records from a backend, whose records start with an index and a type."""
         records = {path: get_record(path.encode()) or b"" for path in KEY_RECORD_PATHS}
         bodies = {

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from strongroom_cluster.write_tracker import record_external_call
 from strongroom_node.core.acl_resolver import ACLResolver
@@ -35,8 +35,6 @@ from strongroom_node.sdk.tasks import Task
 from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,16 +114,16 @@ class MountSystemView:
         """Return the server's `undo_window` in seconds."""
         return self._services.undo_window
 
-    def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+    def run_blocking[T](self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in a thread. Logins have their own pool, so that a login storm delays no secrets engine."""
         pool = self._services.login_pool if self._mount.is_auth else self._services.engine_pool
         return self._run_in_pool(pool, work, *args)
 
-    def run_long(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+    def run_long[T](self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in the pool for long work, so that it does not delay short work."""
         return self._run_in_pool(self._services.long_work_pool, work, *args)
 
-    def _run_in_pool(self, pool: PoolShare, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+    def _run_in_pool[T](self, pool: PoolShare, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         if self._is_third_party:  # it may have used a client library of its own
             record_external_call()
         return pool.run(work, *args, mount=self._mount.accessor)

@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import suppress
-from typing import TypeVar
 
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.lease_index import entity_index
@@ -10,8 +9,6 @@ from strongroom_node.lease_index.entity_index import BUILDING, COMPLETE, STATE_K
 from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.scope import Scope
-
-T = TypeVar("T")
 
 
 def has_index(scope: Scope) -> bool:
@@ -41,7 +38,7 @@ async def build_index(scope: Scope) -> None:
     await tx.commit()
 
 
-async def iter_records(
+async def iter_records[T](
     scope: Scope, kind: str, entity_ids: Collection[str], decode: Callable[[bytes], T]
 ) -> AsyncIterator[T]:
     """Yield the `token` or `lease` records that mention an ID. A corrupt record must not stop an offboarding."""

@@ -11,7 +11,7 @@ from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from strongroom_cluster.forwarding.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
@@ -19,8 +19,6 @@ from strongroom_node.sdk.concurrency.fair_queue import EXPIRY_INTERVAL_SECONDS, 
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.internal.overload import Overloaded
 from strongroom_node.sdk.request import Request
-
-T = TypeVar("T")
 
 QUEUED_MAX: Final = 256
 """Maximum waiting requests: about 13 s of password hashing on one CPU. Clients time out not much later."""
@@ -65,7 +63,7 @@ class _Job:
     work: Callable[[], Any]
     tenant: str
     writes: RequestWrites | None  # None for background work
-    ticket: "Ticket[_Job] | None" = None  # None if the job did not have to wait
+    ticket: Ticket[_Job] | None = None  # None if the job did not have to wait
 
     @property
     def is_droppable(self) -> bool:
@@ -123,7 +121,7 @@ class ThreadPool:
         """Return the number of calls that are queued or running."""
         return len(self._pending_jobs)
 
-    async def run(self, work: Callable[..., T], *args: Any, tenant: str = "", mount: str = "") -> T:
+    async def run[T](self, work: Callable[..., T], *args: Any, tenant: str = "", mount: str = "") -> T:
         """Run blocking work in a thread. Raises Unavailable, which is Overloaded if the request has had no effect."""
         task = asyncio.current_task()
         future: Future[T] = Future()
@@ -280,7 +278,7 @@ class PoolShare:
     pool: ThreadPool
     tenant: str
 
-    def run(self, work: Callable[..., T], *args: Any, mount: str = "") -> Awaitable[T]:
+    def run[T](self, work: Callable[..., T], *args: Any, mount: str = "") -> Awaitable[T]:
         """Run blocking work like `ThreadPool.run`. `mount` is the accessor of the mount that needs it."""
         return self.pool.run(work, *args, tenant=self.tenant, mount=mount)
 

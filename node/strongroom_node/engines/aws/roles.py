@@ -102,7 +102,7 @@ def _describe_error_line(document: str) -> str:
         json.loads(document)
     except json.JSONDecodeError as error:
         return f" (line {error.lineno}: {error.msg.lower()})"
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     return ""
 

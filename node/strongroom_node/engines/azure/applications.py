@@ -7,7 +7,7 @@ The application's name and the role assignment IDs are chosen before the calls t
 import uuid
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
@@ -16,8 +16,6 @@ from strongroom_node.sdk.cloud.azure import passwords as azure_passwords
 from strongroom_node.sdk.cloud.azure.client import AzureClient, quote_odata, quote_segment, require_text
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, RequestError
-
-T = TypeVar("T")
 
 AUTHORIZATION_PROVIDER_PATH: Final = "/providers/Microsoft.Authorization"
 AUTHORIZATION_API_VERSION: Final = "2022-04-01"
@@ -32,7 +30,7 @@ _NOT_A_MEMBER: Final = "removed object references do not exist"
 class WriteCallRunner(Protocol):
     """Runs a call that changes Azure, after checking that this node is still active."""
 
-    async def __call__(self, call: Callable[[], Awaitable[T]], /) -> T:
+    async def __call__[T](self, call: Callable[[], Awaitable[T]], /) -> T:
         """Return the call's result."""
 
 

@@ -1,6 +1,6 @@
 """Parse and validate the fields of a role. No I/O."""
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -13,8 +13,6 @@ from strongroom_node.sdk.internal.list_fields import JSONObjectsText
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-
-T = TypeVar("T")
 
 GRANTS_MAX: Final = 256
 """Maximum length of `azure_roles` and of `azure_groups`. Each item costs one Azure call while the client waits."""
@@ -88,7 +86,7 @@ def update_role(before: Role, request: Request) -> Role:
     return role
 
 
-def _parse_list(text: str, item_type: type[T], noun: str) -> tuple[T, ...]:
+def _parse_list[T](text: str, item_type: type[T], noun: str) -> tuple[T, ...]:
     """Parse a JSON list of objects. As in Vault, their keys are case-insensitive."""
     try:
         items = msgspec.json.decode(text.removeprefix("\ufeff").strip() or "[]", type=list[dict[str, Any]] | None) or []

@@ -7,7 +7,7 @@ cluster that was migrated from Vault has not been activated.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -21,8 +21,6 @@ from strongroom_node.sdk.records import RecordCheck
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.rotation import root as root_rotation
-
-T = TypeVar("T")
 
 
 async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response | None:
@@ -66,7 +64,9 @@ def _require_grants_to_apply(role: Role) -> None:
         )
 
 
-async def _provision_application(engine: AzureSecretsEngine, name: str, before: Role | None, role: Role) -> Application:
+async def _provision_application[T](
+    engine: AzureSecretsEngine, name: str, before: Role | None, role: Role
+) -> Application:
     """Create or update a role's application. New grants are added before old ones are removed, so access has no gap."""
 
     async def call_if_active(call: Callable[[], Awaitable[T]], /) -> T:

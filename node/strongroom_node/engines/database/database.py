@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from strongroom_node.engines.database.plugins.port import (
     ConnectionLimitReached,
@@ -20,8 +20,6 @@ from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_
 from strongroom_node.sdk.errors import RequestError, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.rotation.passwords import Account
 
-T = TypeVar("T")
-
 REQUEST_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a client request's database work, including the wait for the session."""
 REVOCATION_TIMEOUT_SECONDS: Final = 50.0
@@ -34,7 +32,7 @@ IDLE_TIMEOUT_SECONDS: Final = 60.0
 class OperationRunner(Protocol):
     """A callable that runs one operation on a change's session. `operation` is the label for metrics."""
 
-    async def __call__(self, operation: str, work: Callable[[DatabaseSession], Awaitable[T]]) -> T:
+    async def __call__[T](self, operation: str, work: Callable[[DatabaseSession], Awaitable[T]]) -> T:
         """Run `work` on the session and return its result."""
 
 
@@ -80,7 +78,7 @@ class Database:
         return self._server
 
     @asynccontextmanager
-    async def open_write_session(
+    async def open_write_session[T](
         self, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
     ) -> AsyncIterator[OperationRunner]:
         """Begin a change, and yield a callable that runs operations on its session.
@@ -121,7 +119,7 @@ class Database:
                 self._abort_session()
             self._session_lock.release()
 
-    async def _run_operation(self, operation: str, deadline: float, work: Awaitable[T]) -> T:
+    async def _run_operation[T](self, operation: str, deadline: float, work: Awaitable[T]) -> T:
         with self._get_health().track_call(operation):
             async with asyncio.timeout_at(deadline):
                 return await work
@@ -135,7 +133,7 @@ class Database:
                 async with asyncio.timeout(LOGIN_TIMEOUT_SECONDS):
                     if await self._session.begin():
                         return self._session
-            except (OSError, Unavailable, StatementRejected):
+            except OSError, Unavailable, StatementRejected:
                 pass  # the new session will report the cause
         session = await self._open_session(deadline)
         if not await self._run_operation("login", deadline, session.begin()):

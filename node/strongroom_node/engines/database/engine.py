@@ -5,7 +5,7 @@ import math
 from collections.abc import Coroutine, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -23,8 +23,6 @@ from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.password_policies import generate_policy_password
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
-
-T = TypeVar("T")
 
 PLAINTEXT_AUTHENTICATION: Final = "password"
 """The `password_authentication` value that sends the password itself instead of a SCRAM verifier."""
@@ -120,7 +118,7 @@ class DatabaseEngine(Engine):
 
     # --- helpers for request handlers
 
-    async def run_to_completion(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run_to_completion[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Await `work`, shielded from the request's cancellation, because `work` stores its result only at the end."""
         task = asyncio.ensure_future(work)
         self._shielded_tasks.add(task)

@@ -111,7 +111,7 @@ class DollarQuoted:
     """The content of a dollar-quoted string."""
 
     tag: str
-    fragments: tuple["Fragment", ...]
+    fragments: tuple[Fragment, ...]
 
 
 Fragment = str | Placeholder | DollarQuoted

@@ -99,7 +99,7 @@ class PasswordRotation:
             # The statements changed another account, or a connection pooler has its own copy of the old password.
             try:
                 await self._run_statements(username, self._old_account.password)
-            except (StatementRejected, PartlyApplied):
+            except StatementRejected, PartlyApplied:
                 raise build_unknown_outcome_error(failure) from None
             self._rejection_reason = (
                 "login with the new password failed, so the old password remains in use; "

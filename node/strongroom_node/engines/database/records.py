@@ -109,7 +109,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             self.replaced_password_hash, hash_with_salt(password, self.replaced_password_hash[:SALT_BYTES])
         )
 
-    def with_rotation_step(self, root: Passwords) -> "Config":
+    def with_rotation_step(self, root: Passwords) -> Config:
         """Return the configuration after one step of a root rotation."""
         password_hash = self.replaced_password_hash
         if not password_hash and root.current_account != self.root.current_account:
@@ -161,7 +161,7 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the period, schedule and window of password rotation."""
         return RotationTimes(self.rotation_period, self.rotation_schedule, self.rotation_window)
 
-    def with_rotation_step(self, passwords: Passwords) -> "StaticRole":
+    def with_rotation_step(self, passwords: Passwords) -> StaticRole:
         """Return the role after one step of a rotation."""
         return msgspec.structs.replace(self, passwords=passwords)
 

@@ -145,7 +145,7 @@ def _decode(text: str) -> list[str]:
     """Decode a field value: one SQL string or a JSON array of strings, either optionally in base64."""
     try:
         decoded_text = decode_base64(text.strip()).decode()
-    except (Base64Invalid, UnicodeDecodeError):
+    except Base64Invalid, UnicodeDecodeError:
         decoded_text = text
     if decoded_text.lstrip().startswith("["):
         with suppress(msgspec.DecodeError, RecursionError):

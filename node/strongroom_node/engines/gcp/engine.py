@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import Final, TypeVar
+from typing import Final
 from weakref import WeakValueDictionary
 
 from strongroom_node.engines.gcp.records import CONFIG, INVENTORIES, AccountInventory, Config, ManagedAccount
@@ -13,8 +13,6 @@ from strongroom_node.sdk.cloud.rest import CONSISTENCY_TIMEOUT_SECONDS, CloudErr
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_storage.transaction import Transaction
-
-T = TypeVar("T")
 
 REQUEST_DURATION_SECONDS_MAX: Final = 120.0
 """Maximum duration of a client request (90 s), plus a GCP call still in flight when the request times out."""
@@ -64,7 +62,7 @@ class GCPSecretsEngine(GCPMount):
         except CloudError as error:
             raise BadRequest(str(error)) from None
 
-    async def retry_while_propagating(
+    async def retry_while_propagating[T](
         self, account: ManagedAccount, call: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool]
     ) -> T:
         """Retry a call while the account, or its key for generating access tokens, may still be propagating in GCP."""

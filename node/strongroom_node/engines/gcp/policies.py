@@ -7,13 +7,11 @@ Source: https://cloud.google.com/iam/docs/policies#versions
 """
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from strongroom_node.engines.gcp.resources import DATASET, Resource
 from strongroom_node.sdk.cloud.gcp.client import GCPClient, convert_response
 from strongroom_node.sdk.cloud.rest import CloudError
-
-T = TypeVar("T")
 
 POLICY_VERSION: Final = 3
 """The IAM policy version to request. Earlier versions hide conditions, which a write would then remove."""
@@ -45,7 +43,7 @@ class IAMPolicy(NamedTuple):
             if not binding.get("condition") and any(member in members for member in binding.get("members", ()))
         }
 
-    def add_roles(self, member: str, roles: Collection[str]) -> "IAMPolicy":
+    def add_roles(self, member: str, roles: Collection[str]) -> IAMPolicy:
         """Return the policy with the member added to `roles`, which the member must not have yet."""
         missing, bindings = set(roles), []
         for binding in self._bindings:
@@ -57,7 +55,7 @@ class IAMPolicy(NamedTuple):
         bindings += [{"role": role, "members": [member]} for role in sorted(missing)]
         return IAMPolicy(self.document | {"bindings": bindings})
 
-    def remove_roles(self, members: Collection[str], roles: Collection[str]) -> "IAMPolicy":
+    def remove_roles(self, members: Collection[str], roles: Collection[str]) -> IAMPolicy:
         """Return the policy without the members' unconditional bindings to these roles."""
         bindings = []
         for binding in self._bindings:
@@ -78,12 +76,12 @@ class DatasetAccess(NamedTuple):
         """Return the roles that any of the members has without a condition."""
         return {role for entry in self.entries if (role := _read_dataset_role(entry, members))}
 
-    def add_roles(self, member: str, roles: Collection[str]) -> "DatasetAccess":
+    def add_roles(self, member: str, roles: Collection[str]) -> DatasetAccess:
         """Return the list with the member added to `roles`, which the member must not have yet."""
         added = [{"role": role, "userByEmail": member.partition(":")[2]} for role in sorted(roles)]
         return DatasetAccess(self.entries + added, self.etag)
 
-    def remove_roles(self, members: Collection[str], roles: Collection[str]) -> "DatasetAccess":
+    def remove_roles(self, members: Collection[str], roles: Collection[str]) -> DatasetAccess:
         """Return the list without the members' unconditional entries for these roles."""
         other_entries = [entry for entry in self.entries if _read_dataset_role(entry, members) not in roles]
         return DatasetAccess(other_entries, self.etag)
@@ -103,7 +101,7 @@ def is_conflict(error: CloudError) -> bool:
     return error.status in {409, 412}
 
 
-async def retry_edit(
+async def retry_edit[T](
     gcp: GCPClient, edit: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool], deadline: float
 ) -> T:
     """Run a policy edit, and retry it after server errors and after errors for which `is_pending` returns true.

@@ -190,7 +190,7 @@ async def change_account(
         await change.start()
         try:
             yield change
-        except (CloudError, BadRequest, SystemRejected):
+        except CloudError, BadRequest, SystemRejected:
             await try_cleanup(engine, account.email)
             raise
         await change.commit()

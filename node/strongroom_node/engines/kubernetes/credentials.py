@@ -158,7 +158,7 @@ async def _request_token(
     response = await engine.call(client, OPERATION_CREATE, "POST", f"{account_path}/token", body)
     try:
         return response["status"]["token"], int(response["spec"]["expirationSeconds"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise SystemRejected("the Kubernetes API returned no token") from None
 
 

@@ -36,7 +36,7 @@ def extract_v2_body(request: Request) -> bytes:
     if isinstance(value, dict) and request.body:
         try:
             raw = bytes(_decode_document(request.body).data)
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             raw = b""
         if raw.startswith(b"{") and _is_utf8(raw):
             return validate_secret_json(raw)
@@ -50,7 +50,7 @@ def extract_v1_body(request: Request) -> bytes:
         try:
             if decode_members(raw).keys() == request.data.keys():
                 return validate_secret_json(raw)
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             pass
     return validate_secret_json(_encode(request.data))
 

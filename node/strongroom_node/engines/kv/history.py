@@ -72,7 +72,7 @@ def parse_history(document: dict[str, Any]) -> ImportedHistory:
             raise BadRequest("invalid history: a destroyed version has data")
         try:
             decode_members(validate_secret_json(version.data.encode()))
-        except (msgspec.DecodeError, UnicodeError):
+        except msgspec.DecodeError, UnicodeError:
             raise BadRequest("invalid history: the data of a version is not a JSON object") from None
     return history
 
@@ -93,7 +93,7 @@ def build_record(
             bodies.append((number, version.data.encode()))
         elif not version.destroyed and (stored is None or stored.destroyed or stored.created != version.created):
             raise BadRequest(f"invalid history: version {number} has no data")
-    fields = msgspec.structs.asdict(history) | {
+    fields: dict[str, Any] = msgspec.structs.asdict(history) | {
         "versions": tuple(
             SecretVersion(version.created, version.deletion_time, version.destroyed) for version in history.versions
         ),

@@ -40,7 +40,7 @@ def _resolve_lease_seconds(engine: KVEngine, members: dict[str, msgspec.Raw]) ->
         if isinstance(value, (str, int, float)) and value != "":
             try:
                 return max(0, int(parse_duration(value)))
-            except (DurationInvalid, OverflowError):
+            except DurationInvalid, OverflowError:
                 pass
     return int(engine.system.default_lease_ttl())
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -18,8 +18,6 @@ from strongroom_node.sdk.ldap.results import describe_result
 from strongroom_node.sdk.ldap.settings import Settings
 from strongroom_node.sdk.password_policies import generate_policy_password
 from strongroom_storage.crypto.entropy import random_base62
-
-T = TypeVar("T")
 
 CONNECTION_TIMEOUT_SECONDS_MAX: Final = 5.0
 REQUEST_TIMEOUT_SECONDS_MAX: Final = 10.0
@@ -75,7 +73,7 @@ class LDAPSecretsEngine(Engine):
             'with ":" or "<", or have leading or trailing spaces'
         )
 
-    async def call(self, operation: str, work: Callable[[Connection], Awaitable[T]], *, is_write: bool = False) -> T:
+    async def call[T](self, operation: str, work: Callable[[Connection], Awaitable[T]], *, is_write: bool = False) -> T:
         """Run `work` as the bind account. `operation` labels the metrics. Unless `is_write`, `work` may run twice.
 
         Raises SystemUnreachable, SystemRejected if the bind fails, and DirectoryErrorResult.
@@ -173,7 +171,9 @@ def _limit_timeouts(settings: Settings) -> Settings:
     )
 
 
-async def _run_on_directory(directory: Directory, work: Callable[[Connection], Awaitable[T]], *, is_write: bool) -> T:
+async def _run_on_directory[T](
+    directory: Directory, work: Callable[[Connection], Awaitable[T]], *, is_write: bool
+) -> T:
     try:
         return await directory.run(work, is_write=is_write)
     except DirectoryFailed as error:

@@ -192,7 +192,7 @@ async def _deletes_absent_value(engine: LDAPSecretsEngine, dn: str, modification
     try:
         search = Search(dn, filters.encode(f"(!({modification.attribute}={value}))"), NO_ATTRIBUTES, Scope.BASE)
         return bool(await engine.call("search", lambda connection: connection.search(search)))
-    except (filters.FilterInvalid, DirectoryErrorResult):
+    except filters.FilterInvalid, DirectoryErrorResult:
         return False
 
 

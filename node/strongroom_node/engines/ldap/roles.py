@@ -38,7 +38,7 @@ def _decode_ldif(text: str) -> str:
     """Decode a template that is in base64. LDIF has colons, so it is never valid base64 itself."""
     try:
         return decode_base64(text).decode()
-    except (Base64Invalid, UnicodeError):
+    except Base64Invalid, UnicodeError:
         return text
 
 

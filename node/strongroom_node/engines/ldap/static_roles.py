@@ -80,7 +80,7 @@ async def _create_role(engine: LDAPSecretsEngine, name: str, role: StaticRole, *
             return
         try:
             await AccountRotation(engine, dn, partial(SCHEDULER.store_step, engine, name, is_task=False)).run(passwords)
-        except (BadRequest, SystemRejected):
+        except BadRequest, SystemRejected:
             await SCHEDULER.replace_existing(engine, name, None)
             raise
 

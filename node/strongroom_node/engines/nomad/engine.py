@@ -5,7 +5,7 @@ Source: https://developer.hashicorp.com/nomad/api-docs/acl/tokens
 
 import re
 import ssl
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -27,8 +27,6 @@ from strongroom_node.sdk.concurrency.throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web.status import require_available
-
-T = TypeVar("T")
 
 REASON_CHARACTERS_MAX: Final = 256
 INVALID_TLS_MESSAGE: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
@@ -129,7 +127,7 @@ class NomadEngine(Engine):
         await self._client.close()
 
 
-def decode_response(response: WebResponse, response_type: type[T]) -> T:
+def decode_response[T](response: WebResponse, response_type: type[T]) -> T:
     """Decode the body of a successful response.
 
     Raises SystemUnreachable if the body is invalid, because the outcome of the request is then unknown.

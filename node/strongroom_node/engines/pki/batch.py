@@ -2,11 +2,9 @@
 
 import asyncio
 from collections.abc import Callable, Generator
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from strongroom_node.sdk.external_keys import SignatureScheme
-
-T = TypeVar("T")
 
 
 class SignatureRequest(NamedTuple):
@@ -16,7 +14,7 @@ class SignatureRequest(NamedTuple):
     scheme: SignatureScheme
 
 
-Steps = Generator[SignatureRequest | None, Any, T]
+type Steps[T] = Generator[SignatureRequest | None, Any, T]
 """A job that yields between steps.
 
 The job must not access the store, because it runs outside the request's task, possibly in a thread.
@@ -39,7 +37,7 @@ class BatchScheduler:
         """Start with an empty queue."""
         self._queue: list[tuple[asyncio.Future[Any], Steps[Any]]] = []
 
-    def run_steps(self, steps: Steps[T]) -> asyncio.Future[T]:
+    def run_steps[T](self, steps: Steps[T]) -> asyncio.Future[T]:
         """Schedule `steps` in lockstep with other requests, and return a future for the result or exception."""
         loop = asyncio.get_running_loop()
         if not self._queue:
@@ -48,7 +46,7 @@ class BatchScheduler:
         self._queue.append((future, steps))
         return future
 
-    def run(self, work: Callable[..., T], *args: Any) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[..., T], *args: Any) -> asyncio.Future[T]:
         """Schedule a function call as a job with one step."""
         return self.run_steps(wrap_as_job(work, *args))
 
@@ -70,13 +68,13 @@ class BatchScheduler:
                     ready_jobs.append(job)
 
 
-def wrap_as_job(work: Callable[..., T], *args: Any) -> Steps[T]:
+def wrap_as_job[T](work: Callable[..., T], *args: Any) -> Steps[T]:
     """Wrap a function call as a job with one step."""
     yield from ()
     return work(*args)
 
 
-def run_unbatched(steps: Steps[T]) -> T:
+def run_unbatched[T](steps: Steps[T]) -> T:
     """Run all steps of a job without interleaving, for use in a thread."""
     while True:
         try:

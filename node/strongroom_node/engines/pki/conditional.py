@@ -60,5 +60,5 @@ def _has_current_copy(request: Request, modified_at: int) -> bool:
     text = request.headers.get("If-Modified-Since", "")
     try:
         return bool(text) and parsedate_to_datetime(text).timestamp() >= modified_at
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return False

@@ -5,7 +5,7 @@ import hashlib
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from functools import cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import HashAlgorithm
@@ -38,8 +38,6 @@ from strongroom_node.sdk.internal.caching_engine import CachingEngine
 from strongroom_node.sdk.records import Records
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-T = TypeVar("T")
 
 ROLES: Final = Records("role/", Role)
 KEY_PREFIX: Final = "key/"
@@ -256,7 +254,7 @@ class PKIEngine(CachingEngine):
         """Return the mount's external URLs."""
         return CLUSTER_CONFIG.get(self.view) or _NO_CLUSTER_URLS
 
-    def run_steps(self, key: object, steps: Steps[T]) -> Awaitable[T]:
+    def run_steps[T](self, key: object, steps: Steps[T]) -> Awaitable[T]:
         """Run a job that uses a key. `steps` is a generator that yields between the steps of the job.
 
         If the key is slow to use, the job runs in a thread. Otherwise it is interleaved with other requests' jobs.
@@ -270,7 +268,7 @@ class PKIEngine(CachingEngine):
             else self.batch_scheduler.run_steps(steps)
         )
 
-    async def _run_external_steps(self, key: ExternalKey, steps: Steps[T]) -> T:
+    async def _run_external_steps[T](self, key: ExternalKey, steps: Steps[T]) -> T:
         external_keys = self.system.external_keys
         signature = None
         while True:
@@ -283,7 +281,7 @@ class PKIEngine(CachingEngine):
             if request is not None:
                 signature = await external_keys.sign(key.reference, key.public, request.data, request.scheme)
 
-    def run(self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+    def run[T](self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run a single function that uses a key, scheduled as in `run_steps`."""
         return self.run_steps(key, wrap_as_job(work, *args))
 

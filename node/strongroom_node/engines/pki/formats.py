@@ -64,7 +64,7 @@ FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def parse_format(request: Request) -> tuple[str, "KeystoreOptions | None"]:
+def parse_format(request: Request) -> tuple[str, KeystoreOptions | None]:
     """Return the format of a certificate's response, and the options if it is a keystore. Raises BadRequest."""
     output_format = request.get("format")
     if output_format in FORMATS:
@@ -80,13 +80,13 @@ def parse_format(request: Request) -> tuple[str, "KeystoreOptions | None"]:
         raise BadRequest(str(error)) from None
 
 
-def list_keystore_warnings(options: "KeystoreOptions | None") -> tuple[str, ...]:
+def list_keystore_warnings(options: KeystoreOptions | None) -> tuple[str, ...]:
     """Return the warnings about the options that `parse_format` has returned."""
     return () if options is None else options.warnings
 
 
 async def convert_to_keystore(
-    engine: PKIEngine, data: dict[str, Any], options: "KeystoreOptions", key: PrivateKey | None
+    engine: PKIEngine, data: dict[str, Any], options: KeystoreOptions, key: PrivateKey | None
 ) -> None:
     """Replace `certificate` in PEM response data with a keystore of it, `ca_chain` and the key. Raises BadRequest.
 

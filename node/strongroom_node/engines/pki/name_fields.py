@@ -71,5 +71,5 @@ class OtherSANList(ConvertedField, StringList):
         try:
             oid, value = parse_other_san(text)
             return f"{oid if '*' in oid else parse_oid(oid).dotted_string};UTF8:{value}"
-        except (NameInvalid, BadRequest):
+        except NameInvalid, BadRequest:
             return text

@@ -1,6 +1,6 @@
 """The configuration of a rabbitmq mount, and its roles."""
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -40,8 +40,6 @@ _REGEX_CHARACTER_REPLACEMENTS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]
 Callers choose their display names, which become part of the username. RabbitMQ substitutes the username for
 `{username}` in permission patterns without escaping it.
 """
-
-T = TypeVar("T")
 
 
 def generate_username(template: str, display_name: str, role: str, now: float) -> str:
@@ -115,7 +113,7 @@ def build_role(_existing: Role | None, request: Request) -> Role:
     return Role(tags=tags, vhosts=vhosts, vhost_topics=topics)
 
 
-def _decode_json_field(request: Request, name: str, kind: type[dict[str, T]]) -> dict[str, T]:
+def _decode_json_field[T](request: Request, name: str, kind: type[dict[str, T]]) -> dict[str, T]:
     text = request.get(name, "")
     try:
         return msgspec.json.decode(text, type=kind) if text else {}

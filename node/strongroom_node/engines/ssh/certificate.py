@@ -110,7 +110,7 @@ def _create_builder(template: SSHCertificateTemplate) -> SSHCertificateBuilder:
     if template.principals:
         builder = builder.valid_principals([name.encode() for name in template.principals])
     else:
-        builder = builder.valid_for_all_principals()  # type: ignore[no-untyped-call]  # not annotated in the library
+        builder = builder.valid_for_all_principals()
     for name, value in template.critical_options.items():
         builder = builder.add_critical_option(name.encode(), value.encode())
     for name, value in template.extensions.items():

@@ -112,7 +112,8 @@ def parse_private_key(text: str) -> PrivateKey:
         check_pem_keys(text)
         load = serialization.load_ssh_private_key if "OPENSSH" in text else serialization.load_pem_private_key
         private = load(text.encode(), None, unsafe_skip_rsa_key_validation=True)
-        validate_private_key(private)
+        if isinstance(private, PrivateKey):
+            validate_private_key(private)
     except _PARSE_ERRORS:
         raise BadRequest("could not parse private_key provided value: not an unencrypted key in PEM") from None
     is_curve_supported = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in CURVE_NAMES

@@ -79,9 +79,8 @@ def _parse_key_lengths(lengths_by_type: dict[str, Any]) -> dict[str, tuple[int, 
 
 
 def _build_otp_role(request: Request) -> OTPRole:
-    return validate_otp_role(
-        OTPRole(**_collect_fields(request, OTPRole) | {"port": request.get("port") or PORT_DEFAULT})
-    )
+    fields: dict[str, Any] = _collect_fields(request, OTPRole) | {"port": request.get("port") or PORT_DEFAULT}
+    return validate_otp_role(OTPRole(**fields))
 
 
 def validate_otp_role(role: OTPRole) -> OTPRole:

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -49,9 +49,6 @@ class BatchItem(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 Result = dict[str, Any]
 Job = Callable[[], Result]
-T = TypeVar("T")
-ItemT = TypeVar("ItemT", bound=BatchItem)
-P = TypeVar("P")
 
 BATCH_FIELDS: Final[dict[str, Field]] = {
     "batch_input": AnyValue(
@@ -70,7 +67,7 @@ def is_batch(request: Request) -> bool:
     return "batch_input" in request.fields
 
 
-def parse_items(request: Request, item_type: type[T]) -> list[T]:
+def parse_items[T](request: Request, item_type: type[T]) -> list[T]:
     """Parse the items of a batch as `item_type`. Raises BadRequest."""
     raw_items = request.fields["batch_input"]
     if not isinstance(raw_items, list):
@@ -89,7 +86,7 @@ def parse_items(request: Request, item_type: type[T]) -> list[T]:
         raise BadRequest(f"failed to parse batch input: {error}") from error
 
 
-def inherit_fields(request: Request, items: list[ItemT]) -> list[ItemT]:
+def inherit_fields[ItemT: BatchItem](request: Request, items: list[ItemT]) -> list[ItemT]:
     """Apply the request's padding schemes to the items that do not set them."""
     defaults = {name: request.fields[name] for name in INHERITED_FIELDS if request.fields.get(name)}
     if not defaults:
@@ -117,7 +114,7 @@ async def run_single_job(engine: TransitEngine, request: Request, job: Job, *, i
     return job()
 
 
-async def run_batch(
+async def run_batch[ItemT: BatchItem, P](
     engine: TransitEngine,
     request: Request,
     items: Sequence[ItemT],
@@ -154,7 +151,7 @@ async def run_batch(
     return results, failure_count
 
 
-async def run_external_batch(
+async def run_external_batch[ItemT: BatchItem](
     items: Sequence[ItemT], process: Callable[[ItemT], Awaitable[Result]], build_error: Callable[[str], Result]
 ) -> tuple[list[Result], int]:
     """Process a batch like `run_batch`, with an external key. An outage of the HSM fails the whole request."""
@@ -182,7 +179,7 @@ def run_job(_item: object, job: Job) -> Result:
     return job()
 
 
-def _prepare_items(prepare: Callable[[T], P], items: Sequence[T]) -> Iterator[P]:
+def _prepare_items[T, P](prepare: Callable[[T], P], items: Sequence[T]) -> Iterator[P]:
     """Apply `prepare` to all items eagerly, deferring each error until the iterator reaches its item."""
     prepared: list[P | RequestError] = []
     for item in items:
@@ -193,13 +190,13 @@ def _prepare_items(prepare: Callable[[T], P], items: Sequence[T]) -> Iterator[P]
     return map(_raise_if_error, prepared)
 
 
-def _raise_if_error(prepared: P | RequestError) -> P:
+def _raise_if_error[P](prepared: P | RequestError) -> P:
     if isinstance(prepared, RequestError):
         raise prepared
     return prepared
 
 
-def _run_slice(
+def _run_slice[ItemT: BatchItem, P](
     items: Sequence[ItemT],
     prepared: Iterator[P],
     process: Callable[[ItemT, P], Result],

@@ -47,7 +47,7 @@ class KeySettings:
     """True if the type was requested as `ml-dsa`, Vault's name for all ML-DSA types."""
     external_key_ref: str = ""
 
-    def validate(self) -> "KeySettings":
+    def validate(self) -> KeySettings:
         """Validate the settings and return them. Raise BadRequest if they conflict."""
         key_type = self.key_type
         if self.convergent and not self.derived:

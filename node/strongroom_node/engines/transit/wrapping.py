@@ -97,7 +97,7 @@ def unwrap_key(wrapping_key: RSAVersion, blob: bytes, algorithm: hashes.HashAlgo
         raise BadRequest("expected ephemeral AES key to be 256-bit")
     try:
         return keywrap.aes_key_unwrap_with_padding(ephemeral, blob[size:])
-    except (keywrap.InvalidUnwrap, ValueError):
+    except keywrap.InvalidUnwrap, ValueError:
         raise BadRequest("the key cannot be unwrapped") from None
 
 

@@ -177,7 +177,7 @@ def _build_encryption_context(associated_data: bytes) -> dict[str, object]:
 def _decode_field(response: dict[str, Any], name: str) -> bytes:
     try:
         return decode_base64(str(response[name]))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise UpstreamFailed(_INVALID_RESPONSE) from None
 
 

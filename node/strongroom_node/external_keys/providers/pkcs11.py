@@ -8,7 +8,7 @@ seal.
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pkcs11
 from cryptography import x509
@@ -36,8 +36,6 @@ from strongroom_node.seals.pkcs11.sessions import (
 )
 from strongroom_node.seals.pkcs11.settings import OAEP_HASHES
 from strongroom_storage.crypto.entropy import random_bytes
-
-T = TypeVar("T")
 
 _NONCE_BYTES: Final = 12
 _TAG_BYTES: Final = 16
@@ -120,7 +118,7 @@ class PKCS11KeyClient:
     async def close(self) -> None:
         """Do nothing: no session stays open."""
 
-    async def _call(self, work: Callable[[Session, Settings], T], key_settings: Settings) -> T:
+    async def _call[T](self, work: Callable[[Session, Settings], T], key_settings: Settings) -> T:
         """Run `work` in a session, without letting each process of the cluster spend a login attempt.
 
         Only the active node sends a PIN that is untested, or that follows a failed login. It stores a rejection, which
@@ -148,7 +146,7 @@ class PKCS11KeyClient:
         return result
 
 
-def _use_key(work: Callable[[Session, Settings], T], key_settings: Settings, session: Session) -> T:
+def _use_key[T](work: Callable[[Session, Settings], T], key_settings: Settings, session: Session) -> T:
     try:
         return work(session, key_settings)
     except _TOKEN_ERRORS:
@@ -226,7 +224,7 @@ def _read_public_key(session: Session, key_settings: Settings) -> ExternalPublic
         raise BadRequest("the key's attributes do not allow it to sign or decrypt")
     try:
         candidates = _list_public_keys(session, private_key)
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         raise BadRequest("the public key or certificate is invalid, or of an unsupported type") from None
     distinct_keys = [key for position, key in enumerate(candidates) if key not in candidates[:position]]
     public_key = _require_single_match(distinct_keys, "public key or certificate for the private key")

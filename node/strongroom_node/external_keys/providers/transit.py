@@ -116,7 +116,7 @@ class TransitKeyClient:
             if (load_raw := _RAW_KEY_TYPES.get(str(data.get("type")))) is not None:
                 return load_raw(decode_base64(text))
             return load_der_public_key(parse_pem_blocks(text)[0].der)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             raise UpstreamFailed(_INVALID_RESPONSE) from None
 
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
@@ -209,7 +209,7 @@ def _build_tls_context(settings: Settings) -> ssl.SSLContext:
             trust_certificates(context, ca)
         if certificate:
             load_certificate(context, certificate, key)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise BadRequest("a TLS certificate or key is not valid PEM, or they do not match") from None
     return context
 

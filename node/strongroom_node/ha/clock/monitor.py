@@ -165,7 +165,7 @@ class ClockMonitor:
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_SECONDS):
                 await self._ordered_log.read_index()
-        except (ProposalRejected, TimeoutError):
+        except ProposalRejected, TimeoutError:
             return False
         return True
 

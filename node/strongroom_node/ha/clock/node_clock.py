@@ -27,7 +27,7 @@ class NodeClock:
         self.read_steady = read_steady
         self._offset_cell: memoryview[float] = memoryview(bytearray(8)).cast("d")
 
-    def share_offset(self, cell: "memoryview[float]") -> None:
+    def share_offset(self, cell: memoryview[float]) -> None:
         """Keep the offset in memory that the node's processes share. Call this before the offset is first set."""
         self._offset_cell = cell
 

@@ -217,7 +217,7 @@ async def _send_request(
     return status, content
 
 
-async def _require_tls(request: "aiohttp.ClientRequest", send: "aiohttp.ClientHandlerType") -> "aiohttp.ClientResponse":
+async def _require_tls(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
     """Reject a redirect to plaintext, where any host on the network could respond as the cluster."""
     if not request.is_ssl():
         raise JoinUnavailable("the node redirects from HTTPS to HTTP; check the api_addr of the active node")
@@ -232,7 +232,7 @@ def _describe_connection_error(error: Exception) -> str:
     return str(cause or error) or type(error).__name__
 
 
-async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
+async def _read_body(reply: aiohttp.ClientResponse) -> bytes:
     body = bytearray()
     async for chunk in reply.content.iter_chunked(1 << 16):
         body += chunk
@@ -276,7 +276,7 @@ def _decode_field(body: dict[str, Any], name: str) -> bytes:
     try:
         if isinstance(text, str):
             return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         pass
     raise JoinUnavailable(f"the response has no {name}")
 

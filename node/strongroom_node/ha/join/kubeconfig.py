@@ -82,7 +82,7 @@ def _load_kubeconfig(path: Path) -> KubernetesClient:
         if not is_https(base_url):  # as in client-go, credentials are sent only over TLS
             return KubernetesClient(base_url, "", str(path), None)
         return KubernetesClient(base_url, token.strip(), str(path), tls)
-    except (yaml.YAMLError, KeyError, TypeError, AttributeError, ValueError):
+    except yaml.YAMLError, KeyError, TypeError, AttributeError, ValueError:
         raise OSError(f"{path} is not a kubeconfig with a current context and valid certificates") from None
 
 

@@ -64,7 +64,7 @@ class MemberLocator:
         try:
             queries = msgspec.convert(body.get("queries"), list[bytes])
             report = respond_to_queries(self._list_ca_keys(), queries, build_report=self._build_report)
-        except (ValueError, msgspec.ValidationError, AddressMessageInvalid, BarrierSealed):
+        except ValueError, msgspec.ValidationError, AddressMessageInvalid, BarrierSealed:
             raise BadRequest("this node is sealed, or the query is not from a node of its cluster") from None
         return {"data": {"report": base64.b64encode(report).decode()}}
 

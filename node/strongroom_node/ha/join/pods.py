@@ -3,7 +3,7 @@
 import asyncio
 import os
 from collections import Counter
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 import msgspec
@@ -14,8 +14,6 @@ from strongroom_node.ha.join.queries import Endpoint, PodQuery
 from strongroom_node.sdk import web
 from strongroom_node.sdk.kubernetes.client import KubernetesClient
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-
-T = TypeVar("T")
 
 PORT_ANNOTATION: Final = "consul.hashicorp.com/auto-join-port"
 
@@ -144,7 +142,7 @@ async def _list_pods(client: KubernetesClient, query: PodQuery) -> list[_Pod]:
     return (await _read(client, path, _PodList, "`list` on pods")).items or []
 
 
-async def _read(client: KubernetesClient, path: str, document_type: type[T], permission: str) -> T:
+async def _read[T](client: KubernetesClient, path: str, document_type: type[T], permission: str) -> T:
     try:
         response = await client.send("GET", path)
     except web.WebRequestFailed as error:

@@ -36,7 +36,7 @@ class JoinTarget:
     scheme: str = "https"
     port: int = API_PORT
 
-    def validate(self) -> "JoinTarget":
+    def validate(self) -> JoinTarget:
         """Validate and return this target. Raises BadRequest."""
         if self.discovery:
             parse_auto_join(self.discovery)
@@ -93,7 +93,7 @@ class JoinTarget:
         return f"{self.scheme}://{_bracket_ipv6(endpoint.host)}:{endpoint.port or self.port}"
 
 
-async def load_cloud_discovery(query: CloudQuery) -> "CloudDiscovery":
+async def load_cloud_discovery(query: CloudQuery) -> CloudDiscovery:
     """Import the cloud clients, and return the discovery that runs a query."""
     await import_in_thread("strongroom_node.ha.join.clouds.discovery")
     from strongroom_node.ha.join.clouds.discovery import get_discovery  # noqa: PLC0415 -- loaded above

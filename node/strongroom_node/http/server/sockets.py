@@ -126,7 +126,7 @@ def _remove_stale_socket(path: Path) -> None:
         probe.setblocking(False)
         try:
             probe.connect(str(path))
-        except (ConnectionRefusedError, FileNotFoundError):
+        except ConnectionRefusedError, FileNotFoundError:
             path.unlink(missing_ok=True)
             return
         except BlockingIOError:

@@ -165,7 +165,7 @@ def _list_names(certificate: x509.Certificate) -> frozenset[str]:
     """Return a certificate's DNS names in lower case and its IP addresses, or nothing if they cannot be parsed."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+    except ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
         return frozenset()
     return frozenset(str(name.value).lower() for name in names if isinstance(name, x509.DNSName | x509.IPAddress))
 

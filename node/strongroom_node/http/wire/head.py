@@ -89,7 +89,7 @@ class HeadConverter:
         self._previous: RequestHead | None = None
         self._previous_headers: object = None
 
-    def convert(self, method: str, request: "web.BaseRequest") -> RequestHead:
+    def convert(self, method: str, request: web.BaseRequest) -> RequestHead:
         """Return the head of aiohttp's request, with the method that the client sent. Raises HTTPLayerError."""
         target = request.raw_path
         if not target.isascii() and _NOT_UTF8.search(target):
@@ -104,7 +104,7 @@ class HeadConverter:
         return self._previous
 
 
-def _build_head(method: str, target: str, request: "web.BaseRequest") -> RequestHead:
+def _build_head(method: str, target: str, request: web.BaseRequest) -> RequestHead:
     if request.version.major != 1:
         raise HTTPLayerError(505, "unsupported HTTP version; use HTTP/1.1")
     is_http_11 = request.version.minor > 0

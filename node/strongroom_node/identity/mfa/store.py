@@ -1,7 +1,7 @@
 """The store of MFA methods, login enforcements and users' secrets, for the API and for logins."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -14,8 +14,6 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
-
-T = TypeVar("T")
 
 METHODS_MAX: Final = 1000
 """Methods per namespace, which usually has fewer than ten. Transactions read them all, which takes up to 15 ms."""
@@ -235,7 +233,7 @@ class MFAStore:
                 )
         self.delete_for_entities(tx, source_ids)
 
-    def _iter_records(self, prefix: str, decode: Callable[[bytes], T]) -> Iterator[T]:
+    def _iter_records[T](self, prefix: str, decode: Callable[[bytes], T]) -> Iterator[T]:
         stored = (self.view.get_cached(prefix + key, decode) for key in self.view.list_page(prefix))
         return (record for record in stored if record is not None)
 

@@ -25,7 +25,7 @@ def build_external_engine_type(
 ) -> EngineType:
     """Return the type of a plugin's mounts. `find_binary` is called before each setup, and may raise RequestError."""
 
-    def create_engine(context: MountContext) -> "PluginEngine":
+    def create_engine(context: MountContext) -> PluginEngine:
         from strongroom_node.plugin_host.backend.engine import PluginEngine  # noqa: PLC0415 -- see the docstring
 
         return PluginEngine(context, host, find_binary)

@@ -197,7 +197,7 @@ class PluginEngine(Engine):
                 contexts[:] = [other for other in contexts if other is not context]
             try:
                 return await self._process_reply(request, reply)
-            except (RequestError, StorageError):
+            except RequestError, StorageError:
                 if reply.response is not None and reply.response.secret is not None:
                     await self._revoke_unleased_secret(request, reply.response.secret, reply.response.data)
                 raise

@@ -55,7 +55,7 @@ def decode_object(plugin_name: str, text: str) -> dict[str, Any] | None:
     """Decode a JSON object or null from the named plugin. Raises PluginFailed."""
     try:
         decoded: dict[str, Any] | None = _decode_object(text or "null")
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         raise PluginFailed(plugin_name, "the returned data is not a JSON object") from None
     return decoded
 

@@ -1,8 +1,8 @@
 """Whether one path pattern matches, and its priority. This module imports nothing, so that the CLI can use it."""
 
-from typing import Final, TypeAlias
+from typing import Final
 
-Priority: TypeAlias = tuple[int, bool, int, int, bytes]
+type Priority = tuple[int, bool, int, int, bytes]
 """Sort key of a rule; the greatest wins.
 
 It holds the offset of the first wildcard, whether there is no trailing `*`, the negated count of `+`, the length and

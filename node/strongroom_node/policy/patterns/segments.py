@@ -6,12 +6,12 @@ thousands.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from strongroom_node.policy.patterns.matching import Priority, compute_priority
 from strongroom_node.policy.permission import Permission
 
-RuleMatch: TypeAlias = tuple[Priority, Permission]
+type RuleMatch = tuple[Priority, Permission]
 """A rule as a path lookup returns it: its priority and its permission."""
 
 RULES_PER_BLOCK_MAX: Final = 4096
@@ -129,7 +129,9 @@ class SegmentRules:
 
     def __init__(self, permissions: Mapping[str, Permission]) -> None:
         # Rules of similar length share a block, so that a few long rules do not make every block deep.
-        rules = sorted(map(_split_rule, permissions, permissions.values()), key=lambda rule: len(rule.segments))
+        rules = sorted(
+            map(_split_rule, permissions, permissions.values(), strict=False), key=lambda rule: len(rule.segments)
+        )
         self._blocks = [
             _Block(rules[start : start + RULES_PER_BLOCK_MAX]) for start in range(0, len(rules), RULES_PER_BLOCK_MAX)
         ]

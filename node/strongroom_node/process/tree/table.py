@@ -45,7 +45,7 @@ def list_processes_with_ps() -> list[ProcessEntry]:
     command = ["/bin/ps", "-A", "-opid=", "-oppid=", "-opgid=", "-olstart=", "-oargs="]
     try:
         output = subprocess.check_output(command, env={"LC_ALL": "C"}, timeout=_PS_TIMEOUT_SECONDS)  # noqa: S603 -- fixed
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return []
     rows = (os.fsdecode(line).split() for line in output.splitlines())
     return [ProcessEntry(int(row[0]), int(row[1]), int(row[2]), " ".join(row[3:8]), "".join(row[8:9])) for row in rows]

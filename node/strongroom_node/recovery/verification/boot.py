@@ -136,6 +136,6 @@ async def _send_request(route: Route, operation: Operation, relative_path: str) 
         request.fields["limit"] = SAMPLE_ENTRIES
     try:
         response = await handler(route.engine, request)
-    except (BadRequest, NotFound, NotActive):  # not configured, deleted, or in need of a write such as a KV upgrade
+    except BadRequest, NotFound, NotActive:  # not configured, deleted, or in need of a write such as a KV upgrade
         return None
     return None if response is None else response.data

@@ -105,7 +105,7 @@ def _read_stored_root_key(barrier: Barrier) -> StoredRootKey:
     try:
         config = codec.unpack(barrier.get_plain(SEAL_CONFIG_PATH) or b"")
         wrapped = barrier.get_plain(ROOT_KEY_PATH)
-    except (CodecInvalid, FrameInvalid):
+    except CodecInvalid, FrameInvalid:
         config = wrapped = None
     seal_type = config.get("type") if isinstance(config, dict) else None
     if not isinstance(seal_type, str) or not seal_type.isprintable() or wrapped is None:

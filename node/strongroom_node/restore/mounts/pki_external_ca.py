@@ -30,7 +30,7 @@ async def keep_decisions(comparison: MountComparison) -> None:
             _keep_revocation(engine, records, difference.key)
 
 
-def _keep_revocation(engine: "ExternalCAEngine", records: Comparison, order_id: str) -> None:
+def _keep_revocation(engine: ExternalCAEngine, records: Comparison, order_id: str) -> None:
     current_order = ORDERS.get(records.current, order_id)
     if (revocation := order_store.find_revocation(records.current, order_id, current_order)) is None:
         return

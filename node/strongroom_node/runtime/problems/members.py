@@ -148,7 +148,7 @@ class MemberChecks:
                 with closing(writer):
                     writer.write_eof()
                     await reader.read(1)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return True
 
@@ -250,7 +250,7 @@ async def _probe_port(url: str) -> str:
             transport, _ = await dial_peer(f"{parts.hostname or ''}:{port}", connect)
     except ConnectionRefusedError:
         return _CLOSED
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return _SILENT
     transport.close()
     return _OPEN

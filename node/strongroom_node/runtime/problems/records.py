@@ -54,7 +54,7 @@ class _NamespaceResult:
 
     write_count: int | None
     is_tenant: bool
-    issuers: list[tuple[str, "IssuerExpiry"]] = field(default_factory=list)
+    issuers: list[tuple[str, IssuerExpiry]] = field(default_factory=list)
     renewals: list[public_certificates.ExpectedRenewal] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
     notes: dict[str, Problem] | None = None
@@ -206,7 +206,7 @@ def _list_mounts(table: MountTable, mount_type: str) -> list[Mount]:
     return [each for each in table.all().values() if each.type == mount_type and not (each.is_external or each.tainted)]
 
 
-def _check_issuer(mount: str, issuer: "IssuerExpiry", now: float, *, is_tenant: bool) -> Iterator[Problem]:
+def _check_issuer(mount: str, issuer: IssuerExpiry, now: float, *, is_tenant: bool) -> Iterator[Problem]:
     remaining_seconds = issuer.not_after - now
     margin_seconds = remaining_seconds - issuer.role_ttl_seconds
     warning_seconds = compute_warning_seconds(issuer.not_after - issuer.not_before)

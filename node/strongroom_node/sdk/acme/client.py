@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from ipaddress import ip_address
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
@@ -32,8 +32,6 @@ from strongroom_node.sdk.acme.resources import (
 from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
-T = TypeVar("T")
-
 NONCE_ATTEMPTS_MAX: Final = 10
 """Attempts of a request whose nonce is rejected. A CA that rejects 30 % of them fails one request in 170,000."""
 RESPONSE_BYTES_MAX: Final = 128 << 10
@@ -49,7 +47,7 @@ _HEADERS: Final = {"User-Agent": "Strongroom"}  # required by RFC 8555, section 
 _BAD_NONCE_TYPE: Final = b"urn:ietf:params:acme:error:badNonce"
 
 
-class Polled(NamedTuple, Generic[T]):
+class Polled[T](NamedTuple):
     """A resource, and the seconds for which the CA asks us not to poll it again (0 if it does not say)."""
 
     resource: T
@@ -212,7 +210,7 @@ class ACMEClient:
         self.account_url = _read_location(response, action)
         return account
 
-    async def _request_resource(
+    async def _request_resource[T](
         self,
         url: str,
         payload: object,
@@ -283,7 +281,7 @@ class ACMEClient:
         return response
 
 
-def _decode(response: web.WebResponse, kind: type[T], action: str) -> T:
+def _decode[T](response: web.WebResponse, kind: type[T], action: str) -> T:
     try:
         return msgspec.json.decode(response.body, type=kind)
     except JSON_ERRORS:

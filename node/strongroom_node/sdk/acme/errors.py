@@ -48,7 +48,7 @@ class ProblemDocument(msgspec.Struct, frozen=True):
 
     type: str = ""
     detail: str = ""
-    subproblems: "tuple[ProblemDocument, ...] | None" = None
+    subproblems: tuple[ProblemDocument, ...] | None = None
 
     @property
     def code(self) -> str:
@@ -70,7 +70,7 @@ def read_retry_after(headers: Mapping[str, str]) -> float:
             seconds = (
                 parsedate_to_datetime(headers["retry-after"]) - parsedate_to_datetime(headers["date"])
             ).total_seconds()
-        except (KeyError, ValueError, TypeError, OverflowError):
+        except KeyError, ValueError, TypeError, OverflowError:
             return 0.0
     return min(max(seconds, 0.0), RETRY_AFTER_SECONDS_MAX)
 
@@ -79,7 +79,7 @@ def read_date(headers: Mapping[str, str]) -> float | None:
     """Return the CA's clock from `Date` in Unix seconds, or None."""
     try:
         return parsedate_to_datetime(headers["date"]).timestamp()
-    except (KeyError, ValueError, TypeError, OverflowError):
+    except KeyError, ValueError, TypeError, OverflowError:
         return None
 
 

@@ -134,7 +134,7 @@ class ExternalAccountBinding:
     mac_key: bytes = field(repr=False)
 
     @classmethod
-    def parse(cls, key_id: str, mac_key: str) -> "ExternalAccountBinding | None":
+    def parse(cls, key_id: str, mac_key: str) -> ExternalAccountBinding | None:
         """Parse the values as CAs display them, or return None if both are empty. Raises ValueError."""
         if not key_id and not mac_key:
             return None

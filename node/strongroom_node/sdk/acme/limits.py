@@ -38,7 +38,7 @@ class Delay(msgspec.Struct, frozen=True):
         """Return whether the wait has begun and is not over."""
         return self.start - CLOCK_TOLERANCE_SECONDS <= now < self.end
 
-    def rebase(self, now: float) -> "Delay":
+    def rebase(self, now: float) -> Delay:
         """Restart a delay that began while the clock was ahead. It could otherwise last for years."""
         return Delay(now, self.seconds) if self.start > now + CLOCK_TOLERANCE_SECONDS else self
 

@@ -59,7 +59,7 @@ class RenewalAdvice(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
         """Return whether an order, counted from 1, sends `replaces`. Every other omits it, in case it causes errors."""
         return bool(self.time) and attempt % 2 == 1
 
-    def build_successor(self) -> "RenewalAdvice":
+    def build_successor(self) -> RenewalAdvice:
         """Return the initial state for the next certificate."""
         return RenewalAdvice(follows_early_renewal=self.is_early)
 

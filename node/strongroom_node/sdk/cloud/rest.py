@@ -19,7 +19,7 @@ Error messages name the host, the operation and the cloud's reason, never the UR
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from enum import Enum, auto
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
@@ -32,8 +32,6 @@ from strongroom_node.sdk.errors import RequestError, SystemThrottled, SystemUnre
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web.response import WebDisconnected
 from strongroom_node.sdk.web.status import is_outage_status, is_throttling_status, parse_retry_after
-
-T = TypeVar("T")
 
 RETRY_DELAYS_SECONDS: Final = (1.0, 2.0, 4.0)
 RETRY_AFTER_SECONDS_MAX: Final = 20.0
@@ -169,7 +167,7 @@ class RESTClient:
                 raise error
             await self.clock.sleep(delay)
 
-    async def retry_unknown_outcomes(self, attempt: Callable[[bool], Awaitable[T]]) -> T:
+    async def retry_unknown_outcomes[T](self, attempt: Callable[[bool], Awaitable[T]]) -> T:
         """Retry a write whose outcome is unknown. `attempt` receives whether an earlier attempt may have taken effect.
 
         `attempt` must then find or remove the earlier result. If a retry is rejected, the outcome remains unknown.
@@ -225,7 +223,7 @@ class RESTClient:
                 return items
         raise UpstreamFailed(f"{self._provider} returned more than {PAGES_MAX} pages for the call to {operation}")
 
-    async def retry_until_consistent(
+    async def retry_until_consistent[T](
         self,
         call: Callable[[], Awaitable[T]],
         *,

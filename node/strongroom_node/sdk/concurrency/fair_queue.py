@@ -12,9 +12,7 @@ from collections import OrderedDict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import zip_longest
-from typing import Final, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 BACKLOG_ITEMS: Final = 8
 """A source with this many items gets its own overload state. Smaller ones share their parent's, so that a thousand
@@ -120,7 +118,7 @@ class _OverloadState:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Ticket(Generic[T]):
+class Ticket[T]:
     """An item's place in a queue. An item that is not rejectable never expires and is never evicted."""
 
     item: T = field(repr=False)
@@ -130,14 +128,14 @@ class Ticket(Generic[T]):
 
 
 @dataclass(slots=True)
-class _SourceNode(Generic[T]):
-    children: "OrderedDict[str, _SourceNode[T]]" = field(default_factory=OrderedDict)  # in the order of their turns
+class _SourceNode[T]:
+    children: OrderedDict[str, _SourceNode[T]] = field(default_factory=OrderedDict)  # in the order of their turns
     tickets: OrderedDict[Ticket[T], None] = field(default_factory=OrderedDict)  # of the whole subtree, oldest first
     rejectable_count: int = 0
     overload: _OverloadState | None = None
 
 
-class FairQueue(Generic[T]):
+class FairQueue[T]:
     """Orders waiting items. All sources must have the same length; a source's first element is its *group*.
 
     The owner calls `expire` periodically, and `evict` when it considers the queue full. Times are monotonic seconds.
@@ -272,7 +270,7 @@ class FairQueue(Generic[T]):
         return path[depth], ticket.source[depth] if depth < len(ticket.source) else None
 
 
-def _find_expired(
+def _find_expired[T](
     node: _SourceNode[T], overload: _OverloadState | None, child: str | None, now: float
 ) -> Iterator[Ticket[T]]:
     """Yield the expired tickets below a node. The cost grows with the sources and the expired items, not the others.

@@ -9,11 +9,9 @@ Storage may change between two slices, so a listed record can be gone. Never use
 import asyncio
 import time
 from collections.abc import AsyncIterator, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
-
-T = TypeVar("T")
 
 SLICE_RECORDS: Final = 100
 """The maximum number of records per slice. A record takes 10 to 30 us to read and format, so a slice takes 3 ms."""
@@ -57,7 +55,7 @@ class Pacer:
             self._started_at = time.perf_counter()
 
 
-async def iter_time_sliced(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:
+async def iter_time_sliced[T](items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:
     """Yield the items in slices. `cost` is the work for one item, in records."""
     pacer = Pacer()
     for item in items:

@@ -4,16 +4,13 @@ A plain time-sliced loop can miss both a record and its replacement, so it must 
 """
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import PrefixState, StorageView
 
-T = TypeVar("T")
 
-
-class RecordScan(Generic[T]):
+class RecordScan[T]:
     """The records under a prefix that `select` accepts. Await `load`, and then call `finish`."""
 
     def __init__(

@@ -1,13 +1,11 @@
 """Retries of a call that an external system throttles."""
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from strongroom_client.common.backoff import Backoff
 from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_node.sdk.errors import SystemThrottled
-
-T = TypeVar("T")
 
 RETRY_TIMEOUT_SECONDS: Final = 4.0
 """No retry starts later than this after the first attempt.
@@ -21,7 +19,7 @@ RETRY_BACKOFF: Final = Backoff(0.25, jitter=0.5)
 clock: Clock = SystemClock()
 
 
-async def retry_throttled(call: Callable[[], Awaitable[T]]) -> T:
+async def retry_throttled[T](call: Callable[[], Awaitable[T]]) -> T:
     """Repeat a call while it raises SystemThrottled. Raise that error at once if the next retry would be too late."""
     deadline = clock.monotonic() + RETRY_TIMEOUT_SECONDS
     for failures in range(1, RETRIES_MAX + 1):

@@ -128,7 +128,7 @@ def trust_certificates(context: ssl.SSLContext, ca_certificates: str) -> None:
         context.load_verify_locations(
             cadata=_normalize_line_endings(ca_certificates.replace("\ufeff", "").encode("ascii", "replace")).decode()
         )
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise ValueError("not a PEM-encoded certificate") from None
 
 
@@ -138,7 +138,7 @@ def load_certificate(context: ssl.SSLContext, certificate: str, key: str) -> Non
         check_pem_keys(key)
         with expose_as_file(_normalize_line_endings(f"{certificate}\n{key}\n".encode())) as path:
             context.load_cert_chain(path, password=lambda: "")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise ValueError("not a valid certificate and private key pair") from None
 
 

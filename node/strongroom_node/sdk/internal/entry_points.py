@@ -1,9 +1,7 @@
 """Plugins of other packages, found through their entry points. See `docs/writing-an-engine.md`."""
 
 from importlib.metadata import EntryPoint, entry_points
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 ENGINES: Final = "strongroom.engines"
 AUTH_METHODS: Final = "strongroom.auth"
@@ -20,7 +18,7 @@ def find_plugins(group: str) -> dict[str, EntryPoint]:
     return {entry_point.name: entry_point for entry_point in entry_points(group=group)}
 
 
-def load_plugin(point: EntryPoint, kind: type[T]) -> T:
+def load_plugin[T](point: EntryPoint, kind: type[T]) -> T:
     """Import a plugin. Raises PluginBroken, which names its package."""
     origin = f"plugin {point.name} of the package {point.dist.name if point.dist else point.module}"
     try:

@@ -1,14 +1,12 @@
 """The users and roles of the built-in auth methods, whose deletion ends the tokens that they have granted."""
 
 from enum import Enum, auto
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
-
-T = TypeVar("T")
 
 TOKEN_ROLE_FIELD: Final = "token role"
 """The `token_field` for `TokenEntry.role`."""
@@ -32,7 +30,7 @@ class AccessEnder(Protocol):
         """End the tokens of a user or role, in the transaction that deletes it."""
 
 
-class LoginRecords(Records[T]):
+class LoginRecords[T](Records[T]):
     """Users or roles. `token_field` is the key of a token's internal data or metadata that holds the record's name.
 
     A login handler must check that its record still exists after its last await. The core checks from then on.

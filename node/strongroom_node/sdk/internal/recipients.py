@@ -32,11 +32,11 @@ class Recipient:
     server_name: str = ""
 
     @classmethod
-    def from_url(cls, url: str, ca_certificates: str = "") -> "Recipient":
+    def from_url(cls, url: str, ca_certificates: str = "") -> Recipient:
         """Return the recipient at a normalized HTTP or HTTPS URL."""
         return cls(url, Protection.VERIFIED_HOST if is_https(url) else Protection.PLAINTEXT, ca_certificates)
 
-    def is_as_safe_as(self, previous: "Recipient") -> bool:
+    def is_as_safe_as(self, previous: Recipient) -> bool:
         """Return whether this recipient lets no party see the credential that `previous` has excluded."""
         if self.address != previous.address or self.protection < previous.protection:
             return False

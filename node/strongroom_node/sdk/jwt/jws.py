@@ -40,7 +40,7 @@ class _Registry(JWSRegistry):
     max_header_length = 16 * 1024  # some issuers embed their certificates in the header
     max_payload_length = TOKEN_CHARACTERS_MAX
 
-    def get_alg(self, name: str) -> "JWSAlgModel":
+    def get_alg(self, name: str) -> JWSAlgModel:
         """Return an allowed algorithm, without the library's warning about the name EdDSA, which issuers still use."""
         if name not in (self.allowed or ()):
             raise UnsupportedAlgorithmError
@@ -60,7 +60,7 @@ class SignedToken:
         try:
             self._compact_jws = jws.extract_compact(text.encode(), registry=_PARSING_REGISTRY)
             key_id = self._compact_jws.headers().get("kid")
-        except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
+        except JoseError, ValueError, TypeError, AttributeError, RecursionError:
             raise BadRequest("error validating token: it is not a signed JWT") from None
         self.key_id: str = key_id if isinstance(key_id, str) else ""
 
@@ -88,7 +88,7 @@ class SignedToken:
             return False
         try:
             return jws.validate_compact(self._compact_jws, key, registry=registry)
-        except (JoseError, ValueError, TypeError):  # mismatched key type, algorithm or header
+        except JoseError, ValueError, TypeError:  # mismatched key type, algorithm or header
             return False
 
 
@@ -121,5 +121,5 @@ def _import_jwk(entry: Any) -> Key | None:
         if entry.get("alg") in _ED25519_NAMES:
             entry = {name: value for name, value in entry.items() if name != "alg"}  # tokens use either name
         return import_key(entry)
-    except (JoseError, ValueError, TypeError, KeyError, AttributeError):
+    except JoseError, ValueError, TypeError, KeyError, AttributeError:
         return None

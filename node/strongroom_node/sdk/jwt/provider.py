@@ -2,7 +2,7 @@
 
 import re
 import ssl
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -15,10 +15,8 @@ from strongroom_node.sdk.web.status import is_outage_status, is_throttling_statu
 _OK: Final = 200
 _ERROR_CODE: Final = re.compile(r"[A-Za-z_]{1,40}")
 
-T = TypeVar("T")
 
-
-async def request_json(
+async def request_json[T](
     method: str,
     url: str,
     kind: type[T],

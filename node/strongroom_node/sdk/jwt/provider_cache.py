@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import structlog
 
@@ -16,12 +16,11 @@ STALE_SECONDS_MAX: Final = 3600.0
 REFRESH_INTERVAL_SECONDS_MIN: Final = 5.0
 """Minimum interval between requests. Tokens with forged key IDs cause at most twelve requests a minute."""
 
-T = TypeVar("T")
 
 _log = structlog.get_logger("auth")
 
 
-class ProviderCache(Generic[T]):
+class ProviderCache[T]:
     """One cached provider response. `fetch` requests it and may raise WebRequestFailed; `now` returns Unix seconds."""
 
     def __init__(self, fetch: Callable[[], Awaitable[T]], now: Callable[[], float]) -> None:

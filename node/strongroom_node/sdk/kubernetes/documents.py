@@ -1,12 +1,10 @@
 """Decode JSON or YAML into a struct as Kubernetes' Go libraries do, except that unknown fields remain errors."""
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import yaml
 from msgspec import inspect
-
-T = TypeVar("T")
 
 ALIAS_EXPANSION_FACTOR_MAX: Final = 4
 """The maximum size of a document after its YAML aliases are expanded, as a multiple of `characters_max`."""
@@ -21,7 +19,7 @@ class _Loader(yaml.SafeLoader):
 _Loader.add_constructor(_TIMESTAMP, lambda _loader, node: node.value)
 
 
-def decode_document(text: str, target_type: type[T], characters_max: int) -> T:
+def decode_document[T](text: str, target_type: type[T], characters_max: int) -> T:
     """Decode a document. Raises ValueError.
 
     The case of field names is ignored, a null field counts as omitted, and any scalar is accepted for a string.
@@ -30,7 +28,7 @@ def decode_document(text: str, target_type: type[T], characters_max: int) -> T:
         raise ValueError(f"the text exceeds {characters_max} characters")
     try:
         document = _load_document(text.removeprefix("\ufeff"), ALIAS_EXPANSION_FACTOR_MAX * characters_max)
-    except (RecursionError, LookupError, AttributeError, OverflowError):  # PyYAML's errors for some invalid scalars
+    except RecursionError, LookupError, AttributeError, OverflowError:  # PyYAML's errors for some invalid scalars
         raise ValueError("the text is neither JSON nor YAML") from None
     except yaml.YAMLError as error:
         raise ValueError(" ".join(str(error).split())) from None

@@ -171,7 +171,7 @@ class Connection:
     @classmethod
     async def open(
         cls, host: str, port: int, tls: ssl.SSLContext | None, timeout_seconds: float, *, starts_tls: bool = False
-    ) -> "Connection":
+    ) -> Connection:
         """Connect, optionally with TLS or StartTLS. Raises OSError or DirectoryFailed."""
         loop = asyncio.get_running_loop()
         server_hostname = host if tls is not None and not starts_tls else None
@@ -351,7 +351,7 @@ async def _guard_response(timeout_seconds: float) -> AsyncIterator[None]:
             yield
     except TimeoutError:
         raise DirectoryFailed("the request to the directory timed out") from None
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         raise DirectoryFailed("the directory's response is not a valid LDAP message") from None
 
 

@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.settings import Address, Settings
-
-T = TypeVar("T")
 
 BUSY_MAX: Final = 64
 """Maximum concurrent connections. A slow directory must not exhaust this node's connections."""
@@ -39,7 +37,7 @@ class Directory:
         self._idle: dict[Connection, asyncio.TimerHandle] = {}
         self._busy_count = 0
 
-    async def run(self, work: Callable[[Connection], Awaitable[T]], *, is_write: bool = False) -> T:
+    async def run[T](self, work: Callable[[Connection], Awaitable[T]], *, is_write: bool = False) -> T:
         """Run `work` on an idle connection, and retry once on a new connection if the idle one was closed.
 
         A write always gets a new connection, because its outcome is unknown if the connection drops.
@@ -64,7 +62,7 @@ class Directory:
         while (connection := self._pop_idle_connection()) is not None:
             connection.close()
 
-    async def _run_on_connection(self, connection: Connection, work: Callable[[Connection], Awaitable[T]]) -> T:
+    async def _run_on_connection[T](self, connection: Connection, work: Callable[[Connection], Awaitable[T]]) -> T:
         """Run `work`, and return the connection to the pool only if no response can still be in flight."""
         is_reusable = False
         try:

@@ -96,7 +96,7 @@ def _parse_line(number: int, line: str) -> _Line:
         raise LDIFInvalid(number, "values from URLs are not supported, because they would read the server's files")
     try:
         return _Line(number, name, decode_base64(value.strip()) if encoding else value.encode())
-    except (Base64Invalid, UnicodeError):
+    except Base64Invalid, UnicodeError:
         raise LDIFInvalid(number, 'expected UTF-8 after ":", or base64 after "::"') from None
 
 

@@ -24,7 +24,7 @@ class PathCanonicalizer(NamedTuple):
     has_slash: bool = False
     mount: str = ""
 
-    def with_mount(self, mount: str) -> "PathCanonicalizer":
+    def with_mount(self, mount: str) -> PathCanonicalizer:
         """Return a copy that applies to full paths, which start with the mount path."""
         depth = mount.count("/")
         last = None if self.last is None else self.last + depth

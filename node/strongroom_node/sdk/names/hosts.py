@@ -74,7 +74,7 @@ def to_ascii(text: str) -> str:
     if not text.isascii():
         try:
             text = idna.encode(text, uts46=True).decode()
-        except (idna.IDNAError, UnicodeError):
+        except idna.IDNAError, UnicodeError:
             raise NameInvalid(f'idna: invalid label "{text}"') from None
     if len(text) > HOST_CHARACTERS_MAX or _LABELS.fullmatch(text) is None:
         raise NameInvalid(f'idna: invalid label "{text}"')

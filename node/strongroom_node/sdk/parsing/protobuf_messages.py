@@ -11,11 +11,9 @@ skipped.
 """
 
 from dataclasses import dataclass
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -38,7 +36,7 @@ def encode_message(message: object) -> bytes:
     return protobuf_codec.encode_dataclass(message)
 
 
-def parse_message(message_type: type[T], data: bytes) -> T:
+def parse_message[T](message_type: type[T], data: bytes) -> T:
     """Decode a message. Raises ProtobufInvalid."""
     from strongroom_node.sdk.parsing import protobuf_codec  # noqa: PLC0415  -- loads protobuf
 

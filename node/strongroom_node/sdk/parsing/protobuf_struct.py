@@ -14,8 +14,8 @@ class Value:
     number: Annotated[float | None, 2] = None
     text: Annotated[str | None, 3] = None
     boolean: Annotated[bool | None, 4] = None
-    struct: Annotated["Struct | None", 5] = None
-    items: Annotated["ListValue | None", 6] = None
+    struct: Annotated[Struct | None, 5] = None
+    items: Annotated[ListValue | None, 6] = None
 
 
 @dataclass

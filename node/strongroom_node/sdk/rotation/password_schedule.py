@@ -17,15 +17,16 @@ Write and delete the records with `SCHEDULER.put`.
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, Generic, NamedTuple, Protocol, Self, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, Self
 from weakref import WeakValueDictionary
 
+import msgspec
 from msgspec.structs import replace
 
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.records import Records, Struct
+from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.rotation.cron import Schedule, ScheduleInvalid, read_schedule
@@ -94,7 +95,7 @@ class RotationTimes(NamedTuple):
         return None if schedule.is_in_window(now) else schedule.next_time(now)
 
 
-def select_period_or_schedule(record: Struct, request: Request) -> Struct:
+def select_period_or_schedule[Struct: msgspec.Struct](record: Struct, request: Request) -> Struct:
     """Clear the period if the request sets a schedule, and vice versa. Raises BadRequest if it sets both."""
     schedule, period = request.get("rotation_schedule", ""), request.get("rotation_period", 0.0)
     if schedule and period:
@@ -132,11 +133,7 @@ def describe_rotation(record: RotatedRecord) -> dict[str, Any]:
     return {**times, "last_vault_rotation": format_rfc3339(record.passwords.changed_at)}
 
 
-R = TypeVar("R", bound=RotatedRecord)
-E = TypeVar("E", bound=Engine)
-
-
-class RotationScheduler(Generic[R]):
+class RotationScheduler[R: RotatedRecord]:
     """The rotation tasks of one record type. A task has the name of its record."""
 
     def __init__(
@@ -204,7 +201,9 @@ class RotationScheduler(Generic[R]):
                 engine.system.schedule(tx, self.task, name, due_time, self._get_system_name(name, updated_record))
         await tx.commit()
 
-    async def run_task(self, rotate: Callable[[E, str], Awaitable[object]], engine: E, name: str) -> float | None:
+    async def run_task[E: Engine](
+        self, rotate: Callable[[E, str], Awaitable[object]], engine: E, name: str
+    ) -> float | None:
         """Run a due rotation, and return the next due time. A rotation that missed its window waits for the next."""
         record = self._records.get(engine.view, self._get_key(name))
         if record is None:

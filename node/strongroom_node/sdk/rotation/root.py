@@ -13,7 +13,7 @@ import asyncio
 import uuid
 from abc import ABC, abstractmethod
 from enum import StrEnum
-from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Final, Protocol
 
 import structlog
 
@@ -28,7 +28,6 @@ RESUME_DELAY_SECONDS: Final = 30.0
 ORPHANED_KEY_DELETION_DELAY_SECONDS: Final = 600.0
 """The delay after which a key whose secret was never stored is deleted. By then the cloud lists the key."""
 
-Change = TypeVar("Change")
 
 _log = structlog.get_logger("rotation")
 
@@ -44,7 +43,7 @@ class RootKey(StrEnum):
     NEW = "new"
 
 
-class RootRotation(ABC, Generic[Change]):
+class RootRotation[Change](ABC):
     """The root rotation of one mount. `Change` is the cloud-specific type that stores the old and the new key.
 
     The `repr` of a `Change` is logged, so it must omit the secrets.

@@ -78,7 +78,7 @@ def parse_base_url(url: str) -> str:
     return url.rstrip("/")
 
 
-def _has_idle_connections(pool: "ClientSession") -> bool:
+def _has_idle_connections(pool: ClientSession) -> bool:
     return pool.connector is not None and any(pool.connector._conns.values())  # noqa: SLF001  -- no public count
 
 

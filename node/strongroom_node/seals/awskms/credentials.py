@@ -88,5 +88,5 @@ def _read_token(path: str) -> str:
     try:
         with Path(path).open("rb") as file:
             return file.read(_TOKEN_BYTES_MAX).decode().strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise SealRefused("web_identity_token_file cannot be read") from None

@@ -1,7 +1,7 @@
 """Wrap and unwrap data keys with an AWS KMS key."""
 
 import asyncio
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from aiobotocore.config import AioConfig
 from aiobotocore.utils import AioIMDSRegionProvider
@@ -14,8 +14,6 @@ from strongroom_node.seals.awskms.failures import classify_error
 from strongroom_node.seals.awskms.settings import REGION_DEFAULT, AWSKMSSettings, parse_arn_account, replace_arn_region
 from strongroom_storage.seal.errors import SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
-
-V = TypeVar("V")
 
 CALL_TIMEOUT_SECONDS: Final = 20.0
 """Timeout for an entire call: any requests to the metadata service and to STS, then up to two attempts at KMS."""
@@ -122,7 +120,7 @@ class AWSKeyService:
         return f"{self._settings.key_id} in {self._settings.region or 'the default region'}"
 
 
-def _require_field(response: dict[str, Any], name: str, kind: type[V]) -> V:
+def _require_field[V](response: dict[str, Any], name: str, kind: type[V]) -> V:
     value = response.get(name)
     if not isinstance(value, kind):
         raise SealUnavailable("the response is not a valid AWS KMS response")

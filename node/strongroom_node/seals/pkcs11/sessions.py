@@ -13,15 +13,13 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pkcs11
 from pkcs11 import Attribute, ObjectClass, PKCS11Error, Session, TokenFlag
 
 from strongroom_storage.daemon_pool import DaemonPool
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
-
-T = TypeVar("T")
 
 _threads: Final = DaemonPool("pkcs11")
 
@@ -84,7 +82,7 @@ class TokenSessions:
         self._pin_advice = pin_advice
         self._pin_error = ""
 
-    async def call(self, work: Callable[[Session], T], *, may_follow_failed_login: bool = True) -> T:
+    async def call[T](self, work: Callable[[Session], T], *, may_follow_failed_login: bool = True) -> T:
         """Run `work` in a daemon thread, because a call into a hung library can be neither canceled nor joined.
 
         Without `may_follow_failed_login`, raises PINWithheld while the token counts a failed login.
@@ -95,7 +93,7 @@ class TokenSessions:
         except TimeoutError:
             raise SealUnavailable(f"no response from the HSM within {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
 
-    def _run_in_session(self, work: Callable[[Session], T], *, may_follow_failed_login: bool) -> T:
+    def _run_in_session[T](self, work: Callable[[Session], T], *, may_follow_failed_login: bool) -> T:
         path, lock = _libraries.setdefault(
             os.path.realpath(self._login.library), (self._login.library, threading.Lock())
         )

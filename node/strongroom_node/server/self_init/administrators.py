@@ -60,7 +60,7 @@ async def explain_lockout(components: Components, tokens: Collection[str], *, is
 
 async def _iter_clients(
     components: Components, entries: Collection[TokenEntry], is_known: Callable[[str], bool]
-) -> AsyncGenerator[tuple[str, TokenEntry], None]:
+) -> AsyncGenerator[tuple[str, TokenEntry]]:
     """Yield the name of each token, user, role, entity and group, and a token with its policies."""
     for entry in entries:
         yield "a token", entry

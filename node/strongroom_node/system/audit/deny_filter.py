@@ -32,7 +32,7 @@ _KV_TOOL_PATHS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
 class AuditFilter:
     """The filter of one request. An `Access` is an audit entry. All paths are relative to the root namespace."""
 
-    def __init__(self, engine: "SystemEngine", request: Request, patterns: SearchPatterns) -> None:
+    def __init__(self, engine: SystemEngine, request: Request, patterns: SearchPatterns) -> None:
         """Set up the filter for the patterns of the request."""
         self.denied_patterns: list[str] = []
         self.hidden_count = 0

@@ -33,14 +33,14 @@ _BACKLOG_WARNING = (
 )
 
 
-async def list_devices(engine: "SystemEngine", _request: Request) -> Response:
+async def list_devices(engine: SystemEngine, _request: Request) -> Response:
     """List the enabled audit devices."""
     return build_top_level_response(
         {path: _describe_device(device) for path, device in engine.core.audit_manager.table.all().items()}
     )
 
 
-async def enable_device(engine: "SystemEngine", request: Request) -> None:
+async def enable_device(engine: SystemEngine, request: Request) -> None:
     """Enable an audit device, provided that this node can open it."""
     options: dict[str, str] = request.get("options") or {}
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
@@ -58,7 +58,7 @@ async def enable_device(engine: "SystemEngine", request: Request) -> None:
     await engine.core.audit_manager.enable(device)
 
 
-async def disable_device(engine: "SystemEngine", request: Request) -> Response | None:
+async def disable_device(engine: SystemEngine, request: Request) -> Response | None:
     """Disable an audit device, even a failed one. An unknown path is not an error.
 
     If a node may have undelivered records, the response names the file in which it saves them.
@@ -77,7 +77,7 @@ async def disable_device(engine: "SystemEngine", request: Request) -> Response |
     return Response(data={"undelivered_file": str(file)}, warnings=[_BACKLOG_WARNING.format(file=file)])
 
 
-async def hash_input(engine: "SystemEngine", request: Request) -> Response:
+async def hash_input(engine: SystemEngine, request: Request) -> Response:
     """Return the HMAC of the input as the device would record it."""
     path, text = _parse_device_path(request), request.get("input", "")
     if not text:
@@ -88,13 +88,13 @@ async def hash_input(engine: "SystemEngine", request: Request) -> Response:
     return build_top_level_response({"hash": digest})
 
 
-async def list_chains(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_chains(engine: SystemEngine, _request: Request) -> Response | None:
     """List the audit hash chains, each with its latest anchor: a record's number and hash, kept in storage."""
     chains = engine.core.audit_manager.anchors.list_chains()
     return listing(list(chains), {chain: _describe_anchor(anchor) for chain, anchor in chains.items()})
 
 
-async def read_chain_anchors(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_chain_anchors(engine: SystemEngine, request: Request) -> Response | None:
     """Return each day's latest anchor (a stored record number and hash) of one audit hash chain.
 
     If the chain's device rotates its file, `manifest_key` is the public key that verifies its manifests.
@@ -127,7 +127,7 @@ def _describe_device(device: AuditDevice) -> dict[str, Any]:
     }
 
 
-def _describe_anchor(anchor: "Anchor") -> dict[str, Any]:
+def _describe_anchor(anchor: Anchor) -> dict[str, Any]:
     return {
         "device": anchor.device,
         "node": anchor.node,

@@ -56,7 +56,7 @@ _Positions = dict[str, tuple[int, int]]
 """The content of a cursor: for each node whose search is incomplete, the position in its audit log file."""
 
 
-async def find_entries(engine: "SystemEngine", request: Request, keywords: tuple[str, ...] = ()) -> Response:
+async def find_entries(engine: SystemEngine, request: Request, keywords: tuple[str, ...] = ()) -> Response:
     """Search the audit logs of all nodes, and merge the results. `keywords` selects the records that contain one."""
     core, query = engine.core, _parse_query(engine, request)
     patterns = build_patterns(engine.components.descendants, query.paths[0])
@@ -100,7 +100,7 @@ async def find_entries(engine: "SystemEngine", request: Request, keywords: tuple
     return Response(data={"device": query.device, **data}, warnings=warnings)
 
 
-async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse:
+async def handle_peer_request(core: Core, payload: bytes) -> ForwardedResponse:
     """Search this node's file for another node, which has authorized and audited the request."""
     try:
         result = await _search_locally(core, msgspec.msgpack.decode(payload, type=SearchQuery))
@@ -110,7 +110,7 @@ async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse
     return ForwardedResponse({KIND_FIELD: PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
 
 
-async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
+async def _search_locally(core: Core, query: SearchQuery) -> SearchResult:
     devices = core.audit_manager.table.all()
     if query.device not in devices:
         return SearchResult(error="the device is not enabled on this node")
@@ -126,7 +126,7 @@ async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
     return msgspec.structs.replace(result, origin=origin)
 
 
-def _find_unused_until(core: "Core", device_path: str) -> float:
+def _find_unused_until(core: Core, device_path: str) -> float:
     """Return until when the cluster was new and had no secrets engine, or 0 unless a stanza declares the device."""
     device = core.audit_manager.table.all().get(device_path)
     if device is None or not device.is_declared:
@@ -142,13 +142,13 @@ async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
         response = await peer.send({KIND_FIELD: PEER_REQUEST_KIND}, msgspec.msgpack.encode(query), PEER_TIMEOUT_SECONDS)
         if response.header.get(KIND_FIELD) == PEER_REQUEST_KIND:
             return msgspec.msgpack.decode(response.payload, type=SearchResult)
-    except (ForwardRejected, ForwardOutcomeUnknown, msgspec.DecodeError):
+    except ForwardRejected, ForwardOutcomeUnknown, msgspec.DecodeError:
         pass
     return SearchResult(error="the node is unreachable or sealed")
 
 
 async def _merge_results(
-    engine: "SystemEngine", results: dict[str, SearchResult], patterns: SearchPatterns, audit_filter: AuditFilter
+    engine: SystemEngine, results: dict[str, SearchResult], patterns: SearchPatterns, audit_filter: AuditFilter
 ) -> dict[str, Any]:
     """Merge the nodes' entries. Nodes that share a file return the same entries, which are reported once."""
     node_ids_by_access = {
@@ -187,7 +187,7 @@ async def _merge_results(
     }
 
 
-def _describe_caller(engine: "SystemEngine", access: Access) -> str:
+def _describe_caller(engine: SystemEngine, access: Access) -> str:
     """Describe a caller as `sys/leases/owners` does. People share a role, so it is followed by the person.
 
     The auth mount is inferred from the token's display name, which starts with the mount path with `/` replaced by `-`.
@@ -215,11 +215,11 @@ def _describe_caller(engine: "SystemEngine", access: Access) -> str:
 def _decode_cursor(cursor: str) -> _Positions:
     try:
         return msgspec.msgpack.decode(decode_base64url(cursor.rstrip("=")), type=_Positions)
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         raise BadRequest('"after" is not a valid sys/audit-find cursor') from None
 
 
-def _parse_query(engine: "SystemEngine", request: Request) -> SearchQuery:
+def _parse_query(engine: SystemEngine, request: Request) -> SearchQuery:
     path, limit = request.get("path", "").removeprefix("/"), request.get("limit")
     if not path or not path.isprintable():
         raise BadRequest("path must be an API path, or a prefix that ends with *")
@@ -242,7 +242,7 @@ def _parse_time(request: Request, name: str) -> float:
     raise BadRequest(f'"{name}" must be an RFC 3339 time, such as 2030-01-02T15:04:05Z')
 
 
-def _select_device(engine: "SystemEngine", request: Request) -> str:
+def _select_device(engine: SystemEngine, request: Request) -> str:
     devices = sorted(
         path for path, device in engine.core.audit_manager.table.all().items() if get_searchable_file_path(device)
     )

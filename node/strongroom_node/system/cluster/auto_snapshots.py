@@ -25,16 +25,16 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-def _get_auto_snapshots(engine: "SystemEngine") -> AutoSnapshots:
+def _get_auto_snapshots(engine: SystemEngine) -> AutoSnapshots:
     return require_snapshot_support(engine).auto_snapshots
 
 
-async def list_configs(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_configs(engine: SystemEngine, _request: Request) -> Response | None:
     """List the snapshot schedules."""
     return listing(_get_auto_snapshots(engine).list_names())
 
 
-async def read_config(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_config(engine: SystemEngine, request: Request) -> Response | None:
     """Return a snapshot schedule."""
     schedule = _get_auto_snapshots(engine).get_schedule(str(request.get("name")))
     if schedule is None:
@@ -42,7 +42,7 @@ async def read_config(engine: "SystemEngine", request: Request) -> Response | No
     return Response(data=schedule.describe())
 
 
-async def write_config(engine: "SystemEngine", request: Request) -> Response | None:
+async def write_config(engine: SystemEngine, request: Request) -> Response | None:
     """Create or update a snapshot schedule."""
     changes: dict[str, Any] = {
         name: int(request.get(name)) if isinstance(field, Duration) else request.get(name)
@@ -55,12 +55,12 @@ async def write_config(engine: "SystemEngine", request: Request) -> Response | N
     return Response(warnings=warnings) if warnings else None
 
 
-async def delete_config(engine: "SystemEngine", request: Request) -> None:
+async def delete_config(engine: SystemEngine, request: Request) -> None:
     """Delete a snapshot schedule."""
     await _get_auto_snapshots(engine).delete(str(request.get("name")))
 
 
-async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_status(engine: SystemEngine, request: Request) -> Response | None:
     """Return a schedule's latest result, its snapshot in progress and its next start time."""
     auto_snapshots = _get_auto_snapshots(engine)
     services = require_snapshot_support(engine)
@@ -106,7 +106,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     return Response(data=data, warnings=warnings)
 
 
-def _find_drill_problem(engine: "SystemEngine", name: str) -> str:
+def _find_drill_problem(engine: SystemEngine, name: str) -> str:
     names = _get_auto_snapshots(engine).list_archiving_names()
     drill = RecoveryDrillStore(engine.core.store.barrier).list_results(names).get(name)
     return describe_failed_drill(_format_time(drill.end_time), drill.problems[0]) if drill and drill.problems else ""

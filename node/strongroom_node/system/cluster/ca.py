@@ -18,7 +18,7 @@ _CREATION_TIME_FIELD: Final = "made"
 """The response field that holds the time at which a CA was created."""
 
 
-async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response:
+async def read_cluster_ca(engine: SystemEngine, _request: Request) -> Response:
     """Return the trusted CAs, oldest first, and the members whose certificate is not yet from the latest CA."""
     cluster = require_raft_cluster(engine).member
     cas = cluster.ca_store.all
@@ -39,7 +39,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
     return Response(data={"authorities": descriptions, "waiting_for": pending_members})
 
 
-async def rotate_cluster_ca(engine: "SystemEngine", _request: Request) -> None:
+async def rotate_cluster_ca(engine: SystemEngine, _request: Request) -> None:
     """Rotate the CA. Older CAs are retired once every member has a certificate from the new one."""
     await require_raft_cluster(engine).member.ca_store.start_rotation()
 

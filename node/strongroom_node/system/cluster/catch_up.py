@@ -40,7 +40,7 @@ _TOKENS_WARNING: Final = (
 class _CatchUp:
     """One catch-up, or its plan."""
 
-    def __init__(self, engine: "SystemEngine", request: Request, *, is_plan: bool) -> None:
+    def __init__(self, engine: SystemEngine, request: Request, *, is_plan: bool) -> None:
         self._engine = engine
         self._components = engine.components
         self._ledger = engine.components.takeover_hold.catch_up
@@ -175,17 +175,17 @@ class _CatchUp:
         return data
 
 
-async def catch_up(engine: "SystemEngine", request: Request) -> Response:
+async def catch_up(engine: SystemEngine, request: Request) -> Response:
     """Convert a newer snapshot and install the result, unless an omission is not accepted."""
     return await _run_catch_up(engine, request, is_plan=False)
 
 
-async def plan_catch_up(engine: "SystemEngine", request: Request) -> Response:
+async def plan_catch_up(engine: SystemEngine, request: Request) -> Response:
     """Convert a newer snapshot and discard the result."""
     return await _run_catch_up(engine, request, is_plan=True)
 
 
-async def _run_catch_up(engine: "SystemEngine", request: Request, *, is_plan: bool) -> Response:
+async def _run_catch_up(engine: SystemEngine, request: Request, *, is_plan: bool) -> Response:
     snapshot_services = engine.core.cluster.snapshot_services
     if snapshot_services is None:
         raise BadRequest("cannot catch up: that needs Raft storage, or a database with ha_enabled")

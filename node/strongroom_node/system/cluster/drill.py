@@ -33,13 +33,13 @@ _KINDS = get_args(DrillKind)
 _MOUNT_FIELDS = {"type": "kv", "description": "temporary mount of a failover drill; removed automatically"}
 
 
-def _require_drills(engine: "SystemEngine") -> DrillManager:
+def _require_drills(engine: SystemEngine) -> DrillManager:
     if engine.core.drills is None:
         raise BadRequest('a drill requires "raft", "postgresql" or "mysql" storage; this server is not clustered')
     return engine.core.drills
 
 
-async def read_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_status(engine: SystemEngine, _request: Request) -> Response:
     """Report whether a drill could start now, on which node, and the result of the latest drill."""
     drills = _require_drills(engine)
     blocker = await drills.find_blocker()
@@ -56,7 +56,7 @@ async def read_status(engine: "SystemEngine", _request: Request) -> Response:
     )
 
 
-async def start_drill(engine: "SystemEngine", request: Request) -> Response:
+async def start_drill(engine: SystemEngine, request: Request) -> Response:
     """Start a drill. The response is sent before the fault begins."""
     kind = request.get("kind")
     if kind not in _KINDS:
@@ -73,7 +73,7 @@ async def start_drill(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=_describe_drill(drills, record))
 
 
-async def clean_up_drill(engine: "SystemEngine", _request: Request) -> None:
+async def clean_up_drill(engine: SystemEngine, _request: Request) -> None:
     """Remove the temporary mount, and cancel a fault that has not started."""
     await _require_drills(engine).finish()
 

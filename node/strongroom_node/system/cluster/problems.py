@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def read_problems(engine: "SystemEngine", request: Request) -> Response:
+async def read_problems(engine: SystemEngine, request: Request) -> Response:
     """List the problems of all nodes and mounts, and the recurring errors that the caller may see."""
     found = await list_problems(engine.core)
     authorizer = await engine.core.components.authorizers.load(request)
@@ -24,7 +24,7 @@ async def read_problems(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"problems": problems, "notes": [entry for entry in entries if entry["severity"] == "note"]})
 
 
-async def read_public_problems(engine: "SystemEngine", _request: Request) -> Response:
+async def read_public_problems(engine: SystemEngine, _request: Request) -> Response:
     """List this node's public problems. `http/local.py` serves them while the node is sealed or has no quorum."""
     return Response(data=describe_public_problems(engine.core))
 

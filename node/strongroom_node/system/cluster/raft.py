@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-def require_raft_cluster(engine: "SystemEngine") -> RaftCoordination:
+def require_raft_cluster(engine: SystemEngine) -> RaftCoordination:
     """Return the node's Raft cluster. Raises UnsupportedPath with any other storage."""
     cluster = engine.core.cluster
     if not isinstance(cluster, ClusterMember) or not isinstance(cluster.coordination, RaftCoordination):
@@ -36,12 +36,12 @@ def _parse_server_id(request: Request) -> str:
     return server_id
 
 
-async def read_configuration(engine: "SystemEngine", _request: Request) -> Response:
+async def read_configuration(engine: SystemEngine, _request: Request) -> Response:
     """Return the Raft configuration: the members, their addresses and their voter status."""
     return Response(data={"config": require_raft_cluster(engine).membership.describe_configuration()})
 
 
-async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
+async def read_ha_status(engine: SystemEngine, request: Request) -> Response:
     """List the nodes of the cluster and show which one is active."""
     cluster = engine.core.cluster
     nodes = cluster.list_nodes()
@@ -61,7 +61,7 @@ async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
     return build_top_level_response(data)
 
 
-async def remove_peer(engine: "SystemEngine", request: Request) -> Response | None:
+async def remove_peer(engine: SystemEngine, request: Request) -> Response | None:
     """Remove a node. With Raft, it can rejoin only with an empty directory. With a database, it must be stopped."""
     node_id = _parse_server_id(request)
     cluster = engine.core.cluster
@@ -72,22 +72,22 @@ async def remove_peer(engine: "SystemEngine", request: Request) -> Response | No
     return build_warning_response(f'"{node_id[:128]}" is not a member of the cluster; no node was removed')
 
 
-async def promote_peer(engine: "SystemEngine", request: Request) -> None:
+async def promote_peer(engine: SystemEngine, request: Request) -> None:
     """Make a non-voter eligible to become a voter."""
     await require_raft_cluster(engine).membership.promote(_parse_server_id(request))
 
 
-async def demote_peer(engine: "SystemEngine", request: Request) -> None:
+async def demote_peer(engine: SystemEngine, request: Request) -> None:
     """Make a node a permanent non-voter."""
     await require_raft_cluster(engine).membership.demote(_parse_server_id(request))
 
 
-async def issue_join_challenge(engine: "SystemEngine", request: Request) -> Response:
+async def issue_join_challenge(engine: SystemEngine, request: Request) -> Response:
     """Issue the challenge that a joining node must decrypt."""
     return Response(data=require_raft_cluster(engine).admission.issue_challenge(_parse_server_id(request)))
 
 
-async def verify_join_answer(engine: "SystemEngine", request: Request) -> Response:
+async def verify_join_answer(engine: SystemEngine, request: Request) -> Response:
     """Admit a node that has decrypted its challenge."""
     candidate = JoinCandidate(
         _parse_server_id(request),
@@ -101,7 +101,7 @@ async def verify_join_answer(engine: "SystemEngine", request: Request) -> Respon
     return Response(data=await require_raft_cluster(engine).admission.admit_node(candidate, challenge, proof))
 
 
-async def read_autopilot_config(engine: "SystemEngine", _request: Request) -> Response:
+async def read_autopilot_config(engine: SystemEngine, _request: Request) -> Response:
     """Return the autopilot configuration."""
     config = require_raft_cluster(engine).autopilot.config()
     return Response(
@@ -117,13 +117,13 @@ async def read_autopilot_config(engine: "SystemEngine", _request: Request) -> Re
     )
 
 
-async def configure_autopilot(engine: "SystemEngine", request: Request) -> None:
+async def configure_autopilot(engine: SystemEngine, request: Request) -> None:
     """Update the autopilot configuration. Omitted fields are unchanged."""
     changes = {_AUTOPILOT_SETTINGS[name]: request.get(name) for name in _AUTOPILOT_SETTINGS if request.has(name)}
     await require_raft_cluster(engine).autopilot.configure(changes)
 
 
-async def read_autopilot_state(engine: "SystemEngine", _request: Request) -> Response:
+async def read_autopilot_state(engine: SystemEngine, _request: Request) -> Response:
     """Return autopilot's view of the members' health."""
     cluster = require_raft_cluster(engine)
     state = cluster.autopilot.state()

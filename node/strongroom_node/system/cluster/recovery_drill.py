@@ -24,22 +24,22 @@ _ITEMS_MAX: Final = 8  # five seals, the key shares, and the archive
 _LIST_BYTES_MAX: Final = 32 << 10
 
 
-def _open_store(engine: "SystemEngine") -> RecoveryDrillStore:
+def _open_store(engine: SystemEngine) -> RecoveryDrillStore:
     require_snapshot_support(engine)
     return RecoveryDrillStore(engine.components.barrier)
 
 
-def _list_schedules(engine: "SystemEngine") -> list[str]:
+def _list_schedules(engine: SystemEngine) -> list[str]:
     return require_snapshot_support(engine).auto_snapshots.list_archiving_names()
 
 
-async def write_marker(engine: "SystemEngine", _request: Request) -> Response:
+async def write_marker(engine: SystemEngine, _request: Request) -> Response:
     """Write a marker, and return its ID and log index."""
     marker_id = random_bytes(16).hex()
     return Response(data={"id": marker_id, "index": await _open_store(engine).add_marker(marker_id)})
 
 
-async def read_result(engine: "SystemEngine", _request: Request) -> Response:
+async def read_result(engine: SystemEngine, _request: Request) -> Response:
     """Return the result of the latest recovery drill, and of the latest one of each schedule."""
     store = _open_store(engine)
     schedules = {name: _describe_result(result) for name, result in store.list_results(_list_schedules(engine)).items()}
@@ -52,7 +52,7 @@ def _describe_result(result: RecoveryDrillResult | None) -> dict[str, Any] | Non
     return asdict(result) | {"end_time": format_rfc3339(result.end_time), "passed": not result.problems}
 
 
-async def write_result(engine: "SystemEngine", request: Request) -> Response | None:
+async def write_result(engine: SystemEngine, request: Request) -> Response | None:
     """Store the result of a recovery drill, and warn if the last drill of another schedule failed."""
     result = RecoveryDrillResult(
         end_time=engine.components.now(),

@@ -48,32 +48,32 @@ CA_BYTES_MAX: Final = 48 << 10
 """Size limit of the CA bundle for one peer site, about 25 certificates. All such bundles must fit in one record."""
 
 
-async def read_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_status(engine: SystemEngine, _request: Request) -> Response:
     """Return this site's replication status."""
     return Response(data=await engine.core.replication.read_status())
 
 
-async def read_combined_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_combined_status(engine: SystemEngine, _request: Request) -> Response:
     """Return the status of DR replication and of performance replication, which is always disabled."""
     return Response(data={"dr": await engine.core.replication.read_status(), "performance": {"mode": "disabled"}})
 
 
-async def enable_primary(engine: "SystemEngine", request: Request) -> None:
+async def enable_primary(engine: SystemEngine, request: Request) -> None:
     """Make this cluster a primary."""
     await roles.enable_primary(engine.core.replication.context, _parse_keep_log_bytes(request))
 
 
-async def disable_primary(engine: "SystemEngine", _request: Request) -> None:
+async def disable_primary(engine: SystemEngine, _request: Request) -> None:
     """Disable replication on a primary."""
     await roles.disable(engine.core.replication.context, "primary")
 
 
-async def demote_primary(engine: "SystemEngine", _request: Request) -> None:
+async def demote_primary(engine: SystemEngine, _request: Request) -> None:
     """Stop accepting writes, so that a secondary can be promoted without losing any."""
     await roles.demote(engine.core.replication.context)
 
 
-async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Response:
+async def issue_secondary_token(engine: SystemEngine, request: Request) -> Response:
     """Issue an activation token. It is returned in `wrap_info`, where Vault's clients expect it."""
     ttl: float = request.get("ttl")
     if not 1 <= ttl <= TOKEN_TTL_SECONDS_MAX:
@@ -85,12 +85,12 @@ async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Res
     return Response(wrap_info=WrapInfo(token, "", int(ttl), format_rfc3339(engine.components.now()), request.path))
 
 
-async def revoke_secondary(engine: "SystemEngine", request: Request) -> None:
+async def revoke_secondary(engine: SystemEngine, request: Request) -> None:
     """Revoke a secondary, or its unused activation token."""
     await activation.revoke_secondary(engine.core.replication.context, request.get("id", ""))
 
 
-async def enable_secondary(engine: "SystemEngine", request: Request) -> None:
+async def enable_secondary(engine: SystemEngine, request: Request) -> None:
     """Make this cluster a secondary."""
     service = engine.core.replication
     connection_settings = await _parse_connection_settings(request, "primary_api_addr")
@@ -99,7 +99,7 @@ async def enable_secondary(engine: "SystemEngine", request: Request) -> None:
     )
 
 
-async def update_primary(engine: "SystemEngine", request: Request) -> None:
+async def update_primary(engine: SystemEngine, request: Request) -> None:
     """Follow the primary that issued an activation token."""
     service = engine.core.replication
     connection_settings = await _parse_connection_settings(request, "primary_api_addr")
@@ -108,25 +108,25 @@ async def update_primary(engine: "SystemEngine", request: Request) -> None:
     )
 
 
-async def promote_secondary(engine: "SystemEngine", request: Request) -> Response:
+async def promote_secondary(engine: SystemEngine, request: Request) -> Response:
     """Make this secondary the primary."""
     service = engine.core.replication
     report = await roles.promote(service.context, service.client, service.receiver, is_forced=request.get("force"))
     return Response(data=_format_report(report))
 
 
-async def disable_secondary(engine: "SystemEngine", _request: Request) -> None:
+async def disable_secondary(engine: SystemEngine, _request: Request) -> None:
     """Disable replication on a secondary."""
     await roles.disable(engine.core.replication.context, "secondary")
 
 
-async def read_config(engine: "SystemEngine", _request: Request) -> Response:
+async def read_config(engine: SystemEngine, _request: Request) -> Response:
     """Return the settings that apply while this site is a secondary."""
     state = engine.core.replication.store.state
     return Response(data={"serve_reads": state.serves_reads, "max_staleness": int(state.max_staleness_seconds)})
 
 
-async def write_config(engine: "SystemEngine", request: Request) -> None:
+async def write_config(engine: SystemEngine, request: Request) -> None:
     """Update the settings. Omitted fields are unchanged."""
     store = engine.core.replication.store
     state = store.read_latest()
@@ -137,7 +137,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     await store.write(replace(state, serves_reads=serves_reads, max_staleness_seconds=float(int(staleness_seconds))))
 
 
-async def read_lost_writes(engine: "SystemEngine", request: Request) -> Response:
+async def read_lost_writes(engine: SystemEngine, request: Request) -> Response:
     """Return the writes that were lost in the last promotion, except those on paths that the caller's policies deny."""
     data = _format_report(loss_report.read(engine.core.components.barrier))
     if (await engine.components.authorizers.load(request)).is_root:
@@ -157,7 +157,7 @@ async def read_lost_writes(engine: "SystemEngine", request: Request) -> Response
     return Response(data=data | {"changes": changes, "exact": False}, warnings=[warning])
 
 
-async def delete_operation_token(engine: "SystemEngine", request: Request) -> None:
+async def delete_operation_token(engine: SystemEngine, request: Request) -> None:
     """Revoke the DR operation token of the request."""
     await engine.core.replication.gate.revoke_operation_token(request.token)
 
@@ -165,7 +165,7 @@ async def delete_operation_token(engine: "SystemEngine", request: Request) -> No
 def _create_ceremony_handler(method: str, *, submits_key_share: bool = False) -> Handler:
     """Create a handler for the key ceremony in which operators submit key shares to generate a DR operation token."""
 
-    async def handle(engine: "SystemEngine", request: Request) -> Response | None:
+    async def handle(engine: SystemEngine, request: Request) -> Response | None:
         service, request.wrap_ttl = engine.core.replication, 0.0
         require_secondary(service.store.state)
         body = {**request.data, **request.fields} if method == "POST" else None

@@ -39,7 +39,7 @@ class ClusterModes:
     schedules: dict[str, SnapshotSchedule] = field(repr=False)
 
 
-async def read_modes(core: "Core") -> ClusterModes:
+async def read_modes(core: Core) -> ClusterModes:
     """Read the current modes. Raises StorageError if the node is sealed."""
     namespaces = core.namespaces.store
     locked_namespaces: set[str] = set()

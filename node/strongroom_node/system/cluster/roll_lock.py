@@ -16,13 +16,13 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def read_lock(engine: "SystemEngine", _request: Request) -> Response | None:
+async def read_lock(engine: SystemEngine, _request: Request) -> Response | None:
     """Return the lock, if it is held."""
     lock = find_roll_lock(engine.components.barrier.root_view, engine.components.now())
     return None if lock is None else _describe_lock(lock)
 
 
-async def write_lock(engine: "SystemEngine", request: Request) -> Response:
+async def write_lock(engine: SystemEngine, request: Request) -> Response:
     """Acquire or renew the lock."""
     if not request.get("id") or not request.get("ttl"):
         raise BadRequest('"id" and "ttl" are required')
@@ -37,7 +37,7 @@ async def write_lock(engine: "SystemEngine", request: Request) -> Response:
     return _describe_lock(lock)
 
 
-async def delete_lock(engine: "SystemEngine", request: Request) -> None:
+async def delete_lock(engine: SystemEngine, request: Request) -> None:
     """Release the lock."""
     await release_roll_lock(engine.components.barrier.root_view, request.get("id"))
 

@@ -35,7 +35,7 @@ GZIP = "application/gzip"
 _log = structlog.get_logger("core")
 
 
-def require_snapshot_support(engine: "SystemEngine") -> SnapshotServices:
+def require_snapshot_support(engine: SystemEngine) -> SnapshotServices:
     """Return the component that saves and restores snapshots. Raises UnsupportedPath with single-node storage."""
     snapshot_services = engine.core.cluster.snapshot_services
     if snapshot_services is None:
@@ -43,23 +43,23 @@ def require_snapshot_support(engine: "SystemEngine") -> SnapshotServices:
     return snapshot_services
 
 
-async def save_snapshot(engine: "SystemEngine", _request: Request) -> Response:
+async def save_snapshot(engine: SystemEngine, _request: Request) -> Response:
     """Stream a snapshot archive."""
     services = require_snapshot_support(engine)
     return Response(stream=Stream(services.snapshots.open_stream(on_complete=services.downloads.note), GZIP))
 
 
-async def restore_snapshot(engine: "SystemEngine", request: Request) -> Response | None:
+async def restore_snapshot(engine: SystemEngine, request: Request) -> Response | None:
     """Restore one of this cluster's snapshots, and keep the current keys."""
     return await _restore_snapshot(engine, request, is_forced=False)
 
 
-async def force_restore_snapshot(engine: "SystemEngine", request: Request) -> Response | None:
+async def force_restore_snapshot(engine: SystemEngine, request: Request) -> Response | None:
     """Restore a snapshot, even one that was taken under different keys."""
     return await _restore_snapshot(engine, request, is_forced=True)
 
 
-async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forced: bool) -> Response | None:
+async def _restore_snapshot(engine: SystemEngine, request: Request, *, is_forced: bool) -> Response | None:
     snapshot_services = require_snapshot_support(engine)
     if request.upload is None:
         raise BadRequest("no snapshot provided: send it as the request body")
@@ -93,7 +93,7 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
     return build_warning_response(warning)
 
 
-async def verify_snapshot(engine: "SystemEngine", request: Request) -> Response:
+async def verify_snapshot(engine: SystemEngine, request: Request) -> Response:
     """Verify the snapshot in the request body. A bad snapshot gets the verdict `bad`, not an error response."""
     verifier = require_snapshot_support(engine).verifier
     if request.upload is None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _log = structlog.get_logger("core.ha")
 
 
-async def finalize_upgrade(engine: "SystemEngine", _request: Request) -> Response:
+async def finalize_upgrade(engine: SystemEngine, _request: Request) -> Response:
     """Raise the storage format to the latest, if every node is connected and can read it."""
     barrier = engine.core.store.barrier
     if not barrier.cluster_supports_format(LATEST_FORMAT):

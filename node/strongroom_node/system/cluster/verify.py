@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-def _require_checks(engine: "SystemEngine") -> NodeReplicaChecks | FileBackend:
+def _require_checks(engine: SystemEngine) -> NodeReplicaChecks | FileBackend:
     if isinstance(engine.core.cluster, FileBackend):
         return engine.core.cluster
     checks = engine.core.cluster.replica_checks
@@ -24,12 +24,12 @@ def _require_checks(engine: "SystemEngine") -> NodeReplicaChecks | FileBackend:
     return checks
 
 
-async def read_check(engine: "SystemEngine", _request: Request) -> Response:
+async def read_check(engine: SystemEngine, _request: Request) -> Response:
     """Report the last result, and the progress of a running check."""
     return Response(data=_require_checks(engine).describe())
 
 
-async def start_check(engine: "SystemEngine", _request: Request) -> Response:
+async def start_check(engine: SystemEngine, _request: Request) -> Response:
     """Request a check. Its result will have an index above `after_index`."""
     checks = _require_checks(engine)
     if isinstance(checks, FileBackend):

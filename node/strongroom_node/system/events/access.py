@@ -45,7 +45,7 @@ class TokenEventAccess:
         if authorizer is None:
             try:
                 authorizer = authorizers[event.namespace_id] = self._open_authorizer(event.namespace_id)
-            except (NotFound, NamespaceLocked, PermissionDenied):  # also if the namespace is not a descendant
+            except NotFound, NamespaceLocked, PermissionDenied:  # also if the namespace is not a descendant
                 return False
         if authorizer.is_root or not event.path:
             return authorizer.is_root

@@ -26,7 +26,7 @@ PATTERN_CHARACTERS_MAX: Final = 1024
 """Limit on the total length of the event type and the namespace patterns, which are matched against every event."""
 
 
-async def subscribe(engine: "SystemEngine", request: Request) -> Response:
+async def subscribe(engine: SystemEngine, request: Request) -> Response:
     """Accept the WebSocket, and return the stream of its frames."""
     # Imported here, so that a server without subscribers does not load the events' formats.
     from strongroom_node.events.subscription import EVENTS_LOST_MESSAGE, Subscription  # noqa: PLC0415
@@ -75,18 +75,18 @@ def _can_resume(feed: EventFeed, position: str, selector: EventSelector) -> bool
     return True
 
 
-async def read_recording(engine: "SystemEngine", _request: Request) -> Response:
+async def read_recording(engine: SystemEngine, _request: Request) -> Response:
     """Return whether events are recorded, and the current position."""
     position = engine.components.node.event_log.get_position()
     return Response(data={"enabled": bool(position), "position": position, "window": RING_SLOTS})
 
 
-async def start_recording(engine: "SystemEngine", _request: Request) -> None:
+async def start_recording(engine: SystemEngine, _request: Request) -> None:
     """Start recording events, even if there is no subscription yet."""
     await engine.components.node.event_log.start_recording()
 
 
-async def stop_recording(engine: "SystemEngine", _request: Request) -> None:
+async def stop_recording(engine: SystemEngine, _request: Request) -> None:
     """Stop recording events, which closes all subscriptions and rejects new ones."""
     if webhook_ids := engine.core.webhooks.store.list_ids():  # they would miss events and restart the recording
         raise BadRequest(

@@ -79,7 +79,7 @@ class _Query(NamedTuple):
         return f"<Query from {self.address}>"
 
 
-async def watch(engine: "SystemEngine", request: Request) -> Response:
+async def watch(engine: SystemEngine, request: Request) -> Response:
     """Return a stream that waits for a change."""
     await authorize_self_service(engine.components, request)
     if (entry := request.auth) is None:
@@ -262,7 +262,7 @@ def _get_path_index(
             components.scope.backend.epoch,
             partial(compute, route.engine, declaration, target.captures),
         )
-    except (NotFound, InputRefused):  # no record can have this name
+    except NotFound, InputRefused:  # no record can have this name
         return _UNWATCHABLE, 0
     if index and operation is Operation.READ:
         index += components.watchers.site_offset  # makes the indexes of replicated clusters differ

@@ -79,11 +79,11 @@ def _parse_or_generate_key(request: Request) -> bytes:
     return parse_secret(secret) if (secret := request.get("secret")) else random_bytes(KEY_BYTES)
 
 
-def _get_store(engine: "SystemEngine") -> WebhookStore:
+def _get_store(engine: SystemEngine) -> WebhookStore:
     return WebhookStore(engine.components.node.barrier)
 
 
-async def write_webhook(engine: "SystemEngine", request: Request) -> Response | None:
+async def write_webhook(engine: SystemEngine, request: Request) -> Response | None:
     """Create, update or resume a webhook. If a secret is generated for a new webhook, the response contains it."""
     name = CONFIGS.key(request)
     service = engine.core.webhooks
@@ -111,7 +111,7 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
     return None if before or request.get("secret") else Response(data={"secret": encode_secret(webhook.key)})
 
 
-async def read_webhook(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_webhook(engine: SystemEngine, request: Request) -> Response | None:
     """Return a webhook's settings, without its URL and secret."""
     webhook = _get_store(engine).get_webhook(CONFIGS.key(request))
     if webhook is None:
@@ -119,12 +119,12 @@ async def read_webhook(engine: "SystemEngine", request: Request) -> Response | N
     return Response(data={name: getattr(webhook.settings, name) for name in _SHOWN_FIELDS})
 
 
-async def list_webhooks(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_webhooks(engine: SystemEngine, request: Request) -> Response | None:
     """List the names of the webhooks."""
     return listing(CONFIGS.names(_get_store(engine).view, *request.page))
 
 
-async def delete_webhook(engine: "SystemEngine", request: Request) -> None:
+async def delete_webhook(engine: SystemEngine, request: Request) -> None:
     """Delete a webhook and the events in its queue."""
     service = engine.core.webhooks
     with service.store.view.transaction() as tx:
@@ -133,7 +133,7 @@ async def delete_webhook(engine: "SystemEngine", request: Request) -> None:
     service.notify_change()
 
 
-async def rotate_secret(engine: "SystemEngine", request: Request) -> Response | None:
+async def rotate_secret(engine: SystemEngine, request: Request) -> Response | None:
     """Replace the signing secret.
 
     For `overlap` seconds, deliveries are signed with both secrets, so that the receiver has time to switch.
@@ -155,7 +155,7 @@ async def rotate_secret(engine: "SystemEngine", request: Request) -> Response | 
     return None if request.get("secret") else Response(data={"secret": encode_secret(key)})
 
 
-async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_status(engine: SystemEngine, request: Request) -> Response | None:
     """Return the state of a webhook's queue and its latest results."""
     store = _get_store(engine)
     webhook = store.get_webhook(CONFIGS.key(request))
@@ -178,7 +178,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     )
 
 
-async def send_test_event(engine: "SystemEngine", request: Request) -> Response:
+async def send_test_event(engine: SystemEngine, request: Request) -> Response:
     """Send one `webhook/test` event, bypassing the queue, and return the result."""
     name, node = CONFIGS.key(request), engine.components.node
     webhook = engine.core.webhooks.store.get_webhook(name)

@@ -62,7 +62,7 @@ async def _authorize(components: Components, request: Request, operation: Operat
         raise deny_request(request)
 
 
-async def read_supported_features(engine: "SystemEngine", _request: Request) -> Response:
+async def read_supported_features(engine: SystemEngine, _request: Request) -> Response:
     """Return the supported mount types and other server properties that planning an import needs."""
     components = engine.components
     return Response(
@@ -78,7 +78,7 @@ async def read_supported_features(engine: "SystemEngine", _request: Request) -> 
     )
 
 
-async def read_fields(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_fields(engine: SystemEngine, request: Request) -> Response | None:
     """Return the fields that a write to a path accepts, without the secret ones."""
     path: str = request.fields["path"]
     await _authorize(engine.components, request, Operation.READ, path)
@@ -95,13 +95,13 @@ async def read_fields(engine: "SystemEngine", request: Request) -> Response | No
     return Response(data={"fields": fields})
 
 
-async def check_policy(engine: "SystemEngine", request: Request) -> None:
+async def check_policy(engine: SystemEngine, request: Request) -> None:
     """Raise BadRequest if a write of the ACL policy would be rejected for its text."""
     kv_mounts = engine.components.mounts.list_kv_v2_paths()
     await engine.components.policies.validate(request.fields["name"], request.get("policy", ""), kv_mounts)
 
 
-async def import_secret(engine: "SystemEngine", request: Request) -> None:
+async def import_secret(engine: SystemEngine, request: Request) -> None:
     """Replace the whole history of a KV v2 secret."""
     components, path = engine.components, request.fields["path"]
     route = components.router.find(path)
@@ -121,7 +121,7 @@ async def import_secret(engine: "SystemEngine", request: Request) -> None:
         await replace_history(cast("KVEngine", route.engine), name, history, cas)
 
 
-async def import_transit_key(engine: "SystemEngine", request: Request) -> None:
+async def import_transit_key(engine: SystemEngine, request: Request) -> None:
     """Store a transit key from another server's export, as `restore` stores a backup."""
     from strongroom_node.engines.transit.exported import restore_exported_key  # noqa: PLC0415 -- loaded on first use
 
@@ -139,7 +139,7 @@ async def import_transit_key(engine: "SystemEngine", request: Request) -> None:
     await restore_exported_key(transit, name, request.get("key", {}), force=request.get("force", False))
 
 
-async def import_auth_method(engine: "SystemEngine", request: Request) -> None:
+async def import_auth_method(engine: SystemEngine, request: Request) -> None:
     """Enable an auth method under a given accessor, which policy templates and aliases refer to."""
     components, accessor = engine.components, request.get("accessor", "")
     await _authorize(components, request, Operation.UPDATE, f"sys/auth/{request.get('path')}")
@@ -158,18 +158,18 @@ async def import_auth_method(engine: "SystemEngine", request: Request) -> None:
     await engine.mount_manager.enable(msgspec.structs.replace(mount, accessor=accessor))
 
 
-async def _authorize_identity(components: Components, request: Request, kind: str) -> "IdentityEngine":
+async def _authorize_identity(components: Components, request: Request, kind: str) -> IdentityEngine:
     for suffix in ("", "-alias", f"/id/{request.fields['id']}", f"/name/{request.get('name', '')}"):
         await _authorize(components, request, Operation.UPDATE, f"identity/{kind}{suffix}")
     return cast("IdentityEngine", components.router.get_route(components.mounts.all()["identity/"]).engine)
 
 
-async def import_entity(engine: "SystemEngine", request: Request) -> Response | None:
+async def import_entity(engine: SystemEngine, request: Request) -> Response | None:
     """Create or replace an entity under a given ID."""
     return await imported.put_entity(await _authorize_identity(engine.components, request, "entity"), request.fields)
 
 
-async def import_group(engine: "SystemEngine", request: Request) -> Response | None:
+async def import_group(engine: SystemEngine, request: Request) -> Response | None:
     """Create or replace a group under a given ID."""
     return await imported.put_group(await _authorize_identity(engine.components, request, "group"), request.fields)
 

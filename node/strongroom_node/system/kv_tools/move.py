@@ -50,7 +50,7 @@ class MoveSize:
     values: int = 0
     bytes: int = 0
 
-    def exceeds(self, limit: "MoveSize") -> bool:
+    def exceeds(self, limit: MoveSize) -> bool:
         """Return whether any count is above the limit's."""
         return self.secrets > limit.secrets or self.values > limit.values or self.bytes > limit.bytes
 
@@ -100,7 +100,7 @@ class _Move:
         """
         try:
             is_complete = yield from self._check_secrets(after)
-        except (BadRequest, PermissionDenied):
+        except BadRequest, PermissionDenied:
             if not after:
                 yield from self._require_all_visible()
             raise
@@ -215,7 +215,7 @@ def _resolve_target(source: KVLocation, target: KVLocation) -> KVLocation:
     return KVLocation(target.engine, target.name + source.name.rpartition("/")[2]) if target.is_folder else target
 
 
-async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
+async def move_secrets(engine: SystemEngine, request: Request) -> Response:
     """Move or copy the secrets, or their next batch. With `dry_run`, only check and count them."""
     components = engine.components
     caller = await load_caller(components, request)

@@ -49,7 +49,7 @@ class _PolicyAccessChange:
 
 
 async def list_read_access_changes(
-    engine: "SystemEngine", caller: KVCaller, source: KVLocation, target: KVLocation, *, is_copy: bool
+    engine: SystemEngine, caller: KVCaller, source: KVLocation, target: KVLocation, *, is_copy: bool
 ) -> list[dict[str, Any]] | None:
     """Return the policies whose access changes, each evaluated alone and without an identity.
 
@@ -90,7 +90,7 @@ async def list_read_access_changes(
     return [change for change in changes if change["gains"] or change["losses"]]
 
 
-async def _load_relevant_policies(engine: "SystemEngine", folders: tuple[str, str]) -> list[_PolicyAccessChange]:
+async def _load_relevant_policies(engine: SystemEngine, folders: tuple[str, str]) -> list[_PolicyAccessChange]:
     """Compile the policies that may grant something below one of the folders. This bypasses the ACL cache."""
     components, policy_changes = engine.components, []
     for name in await components.policies.list_names():

@@ -60,7 +60,7 @@ class _Search:
     """One search request, which scans the KV mounts and collects a page of results."""
 
     def __init__(
-        self, engine: "SystemEngine", authorizer: Authorizer, query: _Query, limit: int, describe: DescribeSecret
+        self, engine: SystemEngine, authorizer: Authorizer, query: _Query, limit: int, describe: DescribeSecret
     ) -> None:
         self._describe = describe
         self.results: list[dict[str, Any]] = []
@@ -164,7 +164,7 @@ def _describe_match(
     }
 
 
-async def search_secrets(engine: "SystemEngine", request: Request) -> Response:
+async def search_secrets(engine: SystemEngine, request: Request) -> Response:
     """Return one page of the matching secrets that the caller may see."""
     authorizer = await authorize_self_service(engine.components, request)
     describe = partial(_describe_match, request.get("where", {}), engine.components.now)
@@ -181,7 +181,7 @@ def parse_limit(request: Request) -> int:
 
 
 async def scan_secrets(
-    engine: "SystemEngine", request: Request, authorizer: Authorizer, describe: DescribeSecret
+    engine: SystemEngine, request: Request, authorizer: Authorizer, describe: DescribeSecret
 ) -> tuple[list[dict[str, Any]], str]:
     """Describe one page of the secrets that an ACL may see, and return the next cursor.
 

@@ -46,7 +46,7 @@ def decrypt_cursor(key: bytes, associated_data: bytes, cursor: str) -> ScanPosit
     """Return a cursor's position. Raises BadRequest."""
     try:
         plaintext = AESSIV(key).decrypt(decode_base64url(cursor.rstrip("=")), [associated_data])
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         raise BadRequest('"after" is not a valid cursor for this query and token; restart without it') from None
     mount, *counts = plaintext[_PADDED_NAME_BYTES:].decode().split("\0")
     return ScanPosition(mount, plaintext[:_PADDED_NAME_BYTES].rstrip(b"\0").decode(), tuple(map(int, counts)))

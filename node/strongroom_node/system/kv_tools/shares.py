@@ -47,7 +47,7 @@ async def _may_wrap(authorizer: Authorizer, request: Request) -> bool:
     ).allowed
 
 
-async def create_share(engine: "SystemEngine", request: Request) -> Response:
+async def create_share(engine: SystemEngine, request: Request) -> Response:
     """Wrap values so that the caller can withdraw them. Their source, if named, must be a secret that it may read."""
     components = engine.components
     authorizer = await authorize_self_service(components, request)
@@ -70,7 +70,7 @@ async def create_share(engine: "SystemEngine", request: Request) -> Response:
     return Response(wrap_info=info, source=share.build_event("share"))
 
 
-async def list_shares(engine: "SystemEngine", request: Request) -> Response:
+async def list_shares(engine: SystemEngine, request: Request) -> Response:
     """Return the caller's own open links."""
     components = engine.components
     await authorize_self_service(components, request)
@@ -86,7 +86,7 @@ async def list_shares(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"shares": shares})
 
 
-async def withdraw_share(engine: "SystemEngine", request: Request) -> Response:
+async def withdraw_share(engine: SystemEngine, request: Request) -> Response:
     """Revoke one of the caller's own open links."""
     components = engine.components
     await authorize_self_service(components, request)

@@ -372,7 +372,7 @@ def parse_time(text: str, now: int) -> int:
     return time
 
 
-async def undo_changes(engine: "SystemEngine", request: Request) -> Response:
+async def undo_changes(engine: SystemEngine, request: Request) -> Response:
     """Return the secrets at a path to their state at a time. With `dry_run`, only return the plan."""
     time = parse_time(request.get("to", ""), seconds_to_micros(engine.components.now()))
     caller = await load_caller(engine.components, request)

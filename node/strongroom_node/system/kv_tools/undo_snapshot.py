@@ -61,7 +61,7 @@ def _get_current_keys(barrier: Barrier) -> KeyResponse:
     return KeyResponse(root_key=barrier.keys.root_key(), keyring_record=barrier.backend.get(KEYRING_KEY) or b"")
 
 
-async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Response:
+async def undo_from_snapshot(engine: SystemEngine, request: Request) -> Response:
     """Undo changes with the snapshot or the log bundle in the request body. The fields are in the query.
 
     A snapshot holds all namespaces, so only the root namespace accepts one. `path` may be in any namespace.

@@ -69,7 +69,7 @@ class _Caller:
         return methods
 
 
-def _identify_token_holder(engine: "SystemEngine", request: Request) -> _Caller:
+def _identify_token_holder(engine: SystemEngine, request: Request) -> _Caller:
     entry = request.auth
     if entry is None:
         raise PermissionDenied
@@ -80,7 +80,7 @@ def _identify_token_holder(engine: "SystemEngine", request: Request) -> _Caller:
     return _Caller(identity, LoginUser(context, request.remote_address), entry.key)
 
 
-async def _authorize_caller(engine: "SystemEngine", request: Request, *, ignores_conditions: bool = False) -> _Caller:
+async def _authorize_caller(engine: SystemEngine, request: Request, *, ignores_conditions: bool = False) -> _Caller:
     """Identify the caller by `mfa_request_id` if the path has that field and it is set, and otherwise by its token."""
     if login_id := request.fields.get("mfa_request_id"):
         return _Caller(engine.components.identity, engine.logins.identify_pending_login(login_id), login_id)
@@ -95,7 +95,7 @@ def _require_field(request: Request, name: str) -> str:
     return value
 
 
-async def list_passkeys(engine: "SystemEngine", request: Request) -> Response:
+async def list_passkeys(engine: SystemEngine, request: Request) -> Response:
     """Return each WebAuthn method with the caller's passkeys."""
     caller = await _authorize_caller(engine, request, ignores_conditions=True)
     mfa = caller.identity.mfa
@@ -118,7 +118,7 @@ def _describe_method(caller: _Caller, passkeys: EntityPasskeys) -> dict[str, Any
     }
 
 
-async def create_challenge(engine: "SystemEngine", request: Request) -> Response:
+async def create_challenge(engine: SystemEngine, request: Request) -> Response:
     """Return the browser's options for one purpose. A rule such as `sys/*` with `mfa_methods` must not block this."""
     caller = await _authorize_caller(engine, request, ignores_conditions=True)
     scope = await _parse_scope(engine, request, caller.session)
@@ -133,7 +133,7 @@ async def create_challenge(engine: "SystemEngine", request: Request) -> Response
     return Response(data=data)
 
 
-async def _parse_scope(engine: "SystemEngine", request: Request, session: str) -> ChallengeScope:
+async def _parse_scope(engine: SystemEngine, request: Request, session: str) -> ChallengeScope:
     try:
         purpose = Purpose(request.get("purpose") or Purpose.LOGIN)
     except ValueError:
@@ -156,7 +156,7 @@ async def _parse_scope(engine: "SystemEngine", request: Request, session: str) -
     return challenges.build_request_scope(request.auth, operation, engine.components.namespace.path + path)
 
 
-async def enroll(engine: "SystemEngine", request: Request) -> Response:
+async def enroll(engine: SystemEngine, request: Request) -> Response:
     """Add a passkey for the caller, who must also prove a second factor or present an invitation."""
     caller = await _authorize_caller(engine, request)
     passkeys = caller.open_passkeys(_require_field(request, "method_id"))
@@ -183,7 +183,7 @@ async def _validate_enrollment_method(caller: _Caller, passkeys: EntityPasskeys,
     return Proof()
 
 
-def _authenticate_again(engine: "SystemEngine", request: Request) -> None:
+def _authenticate_again(engine: SystemEngine, request: Request) -> None:
     """Check that the token or the pending login is still valid, because an MFA push can take a minute."""
     if login_id := request.get("mfa_request_id"):
         engine.logins.identify_pending_login(login_id)
@@ -191,14 +191,14 @@ def _authenticate_again(engine: "SystemEngine", request: Request) -> None:
         engine.components.authorizers.authenticate(request.token, request.remote_address)
 
 
-async def rename(engine: "SystemEngine", request: Request) -> None:
+async def rename(engine: SystemEngine, request: Request) -> None:
     """Rename one of the caller's passkeys."""
     caller = await _authorize_caller(engine, request)
     passkeys = caller.open_passkeys(_require_field(request, "method_id"))
     await passkeys.rename(_require_field(request, "passkey_id"), _parse_name(request))
 
 
-async def remove(engine: "SystemEngine", request: Request) -> None:
+async def remove(engine: SystemEngine, request: Request) -> None:
     """Remove one of the caller's passkeys, with an assertion of any of them or an invitation."""
     caller = await _authorize_caller(engine, request)
     passkeys = caller.open_passkeys(_require_field(request, "method_id"))
@@ -209,7 +209,7 @@ async def remove(engine: "SystemEngine", request: Request) -> None:
         raise PermissionDenied(f"permission denied: {rejection}") from None
 
 
-async def verify_approval(engine: "SystemEngine", request: Request, accessor: str, factors: Factors) -> None:
+async def verify_approval(engine: SystemEngine, request: Request, accessor: str, factors: Factors) -> None:
     """Verify that one of the caller's passkeys has signed the approval of this request. Raises RequestError."""
     if request.auth is None or len(factors) != 1:
         raise BadRequest("mfa_payload must have exactly one MFA method")

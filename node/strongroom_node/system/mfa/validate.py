@@ -28,7 +28,7 @@ class MFAPayload(Map):
         return Map.coerce(self, value)
 
 
-async def validate_mfa(engine: "SystemEngine", request: Request) -> Response:
+async def validate_mfa(engine: SystemEngine, request: Request) -> Response:
     """Validate the second factor and return the token for the pending login."""
     login_id = request.get("mfa_request_id", "")
     if not login_id:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
+async def list_methods(engine: SystemEngine, _request: Request) -> Response:
     """List the auth methods by their path below `auth/`."""
     mounts = engine.components.mounts.all()
     paths = sorted(path for path, mount in mounts.items() if mount.is_auth)
@@ -35,7 +35,7 @@ async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
     return build_top_level_response(data)
 
 
-async def read_method(engine: "SystemEngine", request: Request) -> Response:
+async def read_method(engine: SystemEngine, request: Request) -> Response:
     """Return the mount entry of an auth method."""
     path = request.get("path") + "/"
     mount = engine.components.mounts.get("auth/" + path)
@@ -44,7 +44,7 @@ async def read_method(engine: "SystemEngine", request: Request) -> Response:
     return build_top_level_response(describe_mount(engine.components, mount))
 
 
-async def enable_method(engine: "SystemEngine", request: Request) -> Response | None:
+async def enable_method(engine: SystemEngine, request: Request) -> Response | None:
     """Mount an auth method."""
     if resolve_mount_type(request.fields) == "token":
         raise BadRequest("token credential backend cannot be instantiated")
@@ -54,7 +54,7 @@ async def enable_method(engine: "SystemEngine", request: Request) -> Response | 
     return build_ignored_settings_response(engine.components, mount, request.fields)
 
 
-async def disable_method(engine: "SystemEngine", request: Request) -> Response | None:
+async def disable_method(engine: SystemEngine, request: Request) -> Response | None:
     """Revoke the tokens that an auth method issued, and move it to the trash."""
     path = request.get("path") + "/"
     if path == "token/":

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
+async def list_mounts(engine: SystemEngine, _request: Request) -> Response:
     """List the secrets engines by path."""
     mounts = engine.components.mounts.all()
     data = {
@@ -43,7 +43,7 @@ async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
     return build_top_level_response(data)
 
 
-async def read_mount(engine: "SystemEngine", request: Request) -> Response:
+async def read_mount(engine: SystemEngine, request: Request) -> Response:
     """Read a mount entry. Terraform reads auth methods here as `auth/<path>`, because `sys/auth` needs sudo."""
     path = request.get("path") + "/"
     mount = engine.components.mounts.get(path)
@@ -52,7 +52,7 @@ async def read_mount(engine: "SystemEngine", request: Request) -> Response:
     return build_top_level_response(describe_mount(engine.components, mount))
 
 
-async def enable_mount(engine: "SystemEngine", request: Request) -> Response | None:
+async def enable_mount(engine: SystemEngine, request: Request) -> Response | None:
     """Mount a secrets engine."""
     reject_misplaced_limits(request.data)
     mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=False)
@@ -60,7 +60,7 @@ async def enable_mount(engine: "SystemEngine", request: Request) -> Response | N
     return build_ignored_settings_response(engine.components, mount, request.fields)
 
 
-async def disable_mount(engine: "SystemEngine", request: Request) -> Response | None:
+async def disable_mount(engine: SystemEngine, request: Request) -> Response | None:
     """Revoke a mount's leases and move it to the trash."""
     path = request.get("path") + "/"
     if path in PROTECTED_PATHS:
@@ -72,7 +72,7 @@ async def disable_mount(engine: "SystemEngine", request: Request) -> Response | 
     return None if mount is None else await move_to_trash(engine, mount)
 
 
-async def move_to_trash(engine: "SystemEngine", mount: Mount) -> Response:
+async def move_to_trash(engine: SystemEngine, mount: Mount) -> Response:
     """Disable a secrets engine or an auth method, and return a warning that says whether that can be undone."""
     window_seconds = engine.components.config.undo_window
     await engine.mount_manager.disable(mount, window_seconds)
@@ -82,7 +82,7 @@ async def move_to_trash(engine: "SystemEngine", mount: Mount) -> Response:
     )
 
 
-async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Request) -> Mount:
+async def _find_tunable_mount(prefix: str, engine: SystemEngine, request: Request) -> Mount:
     """Return the mount that contains the request's path. Terraform tunes `auth/gcp` through `auth/gcp/config`."""
     path = f"{prefix}{request.get('path')}/"
     mount = engine.components.mounts.get(path)
@@ -99,13 +99,13 @@ async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Requ
     return mount
 
 
-async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response:
+async def read_tune(prefix: str, engine: SystemEngine, request: Request) -> Response:
     """Read the effective settings of a mount."""
     mount = await _find_tunable_mount(prefix, engine, request)
     return build_top_level_response(describe_tune(engine.components, mount))
 
 
-async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
+async def write_tune(prefix: str, engine: SystemEngine, request: Request) -> Response | None:
     """Change the settings that the request contains. Nothing is written if they are unchanged."""
     mount = await _find_tunable_mount(prefix, engine, request)
     reject_nested_limits(request.data)
@@ -129,7 +129,7 @@ def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:
     )
 
 
-async def remount(engine: "SystemEngine", request: Request) -> Response:
+async def remount(engine: SystemEngine, request: Request) -> Response:
     """Move a mount within this namespace or a descendant. Its data is preserved and its leases are revoked."""
     requested_from, requested_to = request.get("from", ""), request.get("to", "")
     namespace_id, relative_from = engine.descendants.locate(requested_from.lstrip("/"))
@@ -184,7 +184,7 @@ def _normalize_remount_path(path: str) -> str:
     return normalize_mount_path(stripped.removeprefix("auth/"), is_auth=is_auth)
 
 
-async def read_remount_status(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_remount_status(engine: SystemEngine, request: Request) -> Response | None:
     """Return the status of a mount migration."""
     status = engine.mount_manager.get_move_status(request.get("migration_id"))
     return None if status is None else Response(data=status)

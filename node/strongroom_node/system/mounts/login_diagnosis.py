@@ -34,7 +34,7 @@ _DENIED_MESSAGE: Final = (
 )
 
 
-async def run_test_login(engine: "SystemEngine", request: Request) -> Response:
+async def run_test_login(engine: SystemEngine, request: Request) -> Response:
     """Run the login that the request describes. A failed login is a successful test, with `succeeded` false."""
     login_request = _build_login_request(request)
     caller = await engine.components.authorizers.load(request)

@@ -21,7 +21,7 @@ class PluginConsumer(NamedTuple):
 
 
 async def list_plugin_consumers(
-    engine: "SystemEngine", kind: str, name: str, allowed_namespaces: tuple[str, ...]
+    engine: SystemEngine, kind: str, name: str, allowed_namespaces: tuple[str, ...]
 ) -> dict[str, list[PluginConsumer]]:
     """Return the mounts and connections that use a plugin, by version. Only the allowed namespaces are loaded."""
     consumers = [consumer async for consumer in _iter_namespace_consumers(engine.components, kind, name)]

@@ -82,5 +82,5 @@ def _read_field(data: Mapping[str, Any], name: str, field: Field) -> Any:
     try:
         field.check_size(data[name])
         return field.coerce(data[name])
-    except (KeyError, FieldInvalid):
+    except KeyError, FieldInvalid:
         return None

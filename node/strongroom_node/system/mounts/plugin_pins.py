@@ -20,7 +20,7 @@ WARNING_PATHS_MAX: Final = 10
 """Maximum number of mounts and connections that one warning lists."""
 
 
-async def list_pins(engine: "SystemEngine", _request: Request) -> Response:
+async def list_pins(engine: SystemEngine, _request: Request) -> Response:
     """List the pinned versions of all plugins."""
     pins = [
         {"name": name, "type": kind, "version": registration.pinned_version}
@@ -31,7 +31,7 @@ async def list_pins(engine: "SystemEngine", _request: Request) -> Response:
     return Response(data={"pinned_versions": pins})
 
 
-async def read_pin(engine: "SystemEngine", request: Request) -> Response:
+async def read_pin(engine: SystemEngine, request: Request) -> Response:
     """Return a plugin's pinned version."""
     kind = parse_plugin_type(request)
     registration = engine.components.plugins.external.get(kind, request.get("name"))
@@ -40,7 +40,7 @@ async def read_pin(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"name": request.get("name"), "type": kind, "version": registration.pinned_version})
 
 
-async def write_pin(engine: "SystemEngine", request: Request) -> Response:
+async def write_pin(engine: SystemEngine, request: Request) -> Response:
     """Pin a registered version."""
     kind = parse_plugin_type(request)
     name = request.get("name")
@@ -65,7 +65,7 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
     return Response()
 
 
-async def delete_pin(engine: "SystemEngine", request: Request) -> Response:
+async def delete_pin(engine: SystemEngine, request: Request) -> Response:
     """Remove a pin, so that each mount and connection runs its own `plugin_version` again.
 
     As in Vault, this succeeds even if a mount's own version cannot start. Such mounts are not restarted, and a

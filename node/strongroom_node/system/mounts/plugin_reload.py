@@ -41,7 +41,7 @@ async def _reload_by_name(components: Components, kinds: Iterable[str], name: st
     return [] if is_known else ["no plugins were reloaded"]
 
 
-async def reload_backends(engine: "SystemEngine", request: Request) -> Response:
+async def reload_backends(engine: SystemEngine, request: Request) -> Response:
     """Reload the mounts in the field `mounts`, and the plugins of every kind that are named by the field `plugin`."""
     components = engine.components
     if not request.get("plugin") and not request.get("mounts"):
@@ -60,7 +60,7 @@ async def reload_backends(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"reload_id": request.id}, warnings=warnings)
 
 
-async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
+async def reload_plugin(engine: SystemEngine, request: Request) -> Response:
     """Reload one plugin, and warn if there is no such plugin."""
     warnings = await _reload_by_name(engine.components, [parse_plugin_type(request)], request.get("name"))
     return Response(data={"reload_id": request.id}, warnings=warnings)

@@ -62,7 +62,7 @@ def _describe_in_process_plugin(plugins: PluginCatalog, kind: str, name: str) ->
     return _BUILTIN if package is None else {"builtin": False, "package": package, "sha256": "", "version": ""}
 
 
-async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
+async def read_catalog(engine: SystemEngine, _request: Request) -> Response:
     """Return the plugin catalog, by type and as a detailed list."""
     await import_in_thread("strongroom_node.engines.database.plugins.registry")
     plugins = engine.components.plugins
@@ -80,12 +80,12 @@ async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
     return Response(data={**{kind: plugins.list_names(kind) for kind in KINDS}, "detailed": detailed})
 
 
-async def list_plugins(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_plugins(engine: SystemEngine, request: Request) -> Response | None:
     """List the plugins of one type."""
     return listing(engine.components.plugins.list_names(parse_plugin_type(request)))
 
 
-async def read_plugin(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_plugin(engine: SystemEngine, request: Request) -> Response | None:
     """Return a plugin's catalog entry. It never includes `env`, and includes `args` only in the root namespace."""
     plugins = engine.components.plugins
     kind = parse_plugin_type(request)
@@ -108,7 +108,7 @@ async def read_plugin(engine: "SystemEngine", request: Request) -> Response | No
     return Response(data={**description, "args": [], "command": "", "name": name, "sha256": ""})
 
 
-def _require_root_namespace(engine: "SystemEngine") -> None:
+def _require_root_namespace(engine: SystemEngine) -> None:
     if not engine.components.namespace.is_root:
         raise RootNamespaceOnly
 
@@ -166,7 +166,7 @@ async def _detect_kind(catalog: ExternalCatalog, binary: PluginBinary) -> str:
         raise BadRequest(f"cannot detect the plugin's type: {'; '.join(error.messages)}") from error
 
 
-async def register_untyped_plugin(engine: "SystemEngine", request: Request) -> Response | None:
+async def register_untyped_plugin(engine: SystemEngine, request: Request) -> Response | None:
     """Register an external plugin under the type in the body, or else the type that the plugin reports."""
     if request.get("name") in KINDS:
         raise BadRequest("missing plugin name")
@@ -174,7 +174,7 @@ async def register_untyped_plugin(engine: "SystemEngine", request: Request) -> R
     return await _register_plugin(engine, request, parse_plugin_type(request) if is_type_known else "")
 
 
-async def _register_plugin(engine: "SystemEngine", request: Request, kind: str) -> Response | None:
+async def _register_plugin(engine: SystemEngine, request: Request, kind: str) -> Response | None:
     """Add or replace one version of an external plugin. An empty `kind` is detected."""
     _require_root_namespace(engine)
     catalog = engine.components.plugins.external
@@ -204,7 +204,7 @@ async def _register_plugin(engine: "SystemEngine", request: Request, kind: str) 
     return Response(warnings=[warning]) if warning else None
 
 
-async def register_or_deregister_plugin(engine: "SystemEngine", request: Request) -> Response | None:
+async def register_or_deregister_plugin(engine: SystemEngine, request: Request) -> Response | None:
     """Register or deregister a plugin. One handler serves both, so that OpenAPI lists the fields for DELETE too."""
     if request.operation is Operation.DELETE:
         await deregister_plugin(engine, request)
@@ -212,7 +212,7 @@ async def register_or_deregister_plugin(engine: "SystemEngine", request: Request
     return await _register_plugin(engine, request, parse_plugin_type(request))
 
 
-async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
+async def deregister_plugin(engine: SystemEngine, request: Request) -> None:
     """Remove one version of an external plugin. Its mounts keep their data and leases."""
     _require_root_namespace(engine)
     catalog = engine.components.plugins.external

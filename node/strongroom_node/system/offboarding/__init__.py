@@ -17,25 +17,25 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def _read_plan(engine: "SystemEngine", request: Request) -> Response:
+async def _read_plan(engine: SystemEngine, request: Request) -> Response:
     from strongroom_node.system.offboarding.handlers import read_plan  # noqa: PLC0415
 
     return await read_plan(engine, request)
 
 
-async def _offboard(engine: "SystemEngine", request: Request) -> Response:
+async def _offboard(engine: SystemEngine, request: Request) -> Response:
     from strongroom_node.system.offboarding.handlers import offboard  # noqa: PLC0415
 
     return await offboard(engine, request)
 
 
-async def _read_status(engine: "SystemEngine", request: Request) -> Response:
+async def _read_status(engine: SystemEngine, request: Request) -> Response:
     from strongroom_node.system.offboarding.handlers import read_status  # noqa: PLC0415
 
     return await read_status(engine, request)
 
 
-async def _run_task(engine: "SystemEngine", entity_id: str) -> None:
+async def _run_task(engine: SystemEngine, entity_id: str) -> None:
     await engine.components.offboarding.revoke_holdings(entity_id)
 
 

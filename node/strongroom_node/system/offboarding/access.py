@@ -27,7 +27,7 @@ class Access:
         self._met_conditions = request.met_conditions
 
     @classmethod
-    async def load(cls, components: Components, request: Request) -> "Access":
+    async def load(cls, components: Components, request: Request) -> Access:
         """Load the caller's policies in a namespace."""
         return cls(
             components, await components.authorizers.load_in_subtree(request.auth, request.identity_policies), request
@@ -111,7 +111,7 @@ class Access:
         return decision.is_allowed_with(self._met_conditions) and not self.is_locked()
 
 
-async def iter_subtree_access(components: Components, request: Request) -> AsyncGenerator[Access, None]:
+async def iter_subtree_access(components: Components, request: Request) -> AsyncGenerator[Access]:
     """Yield the caller's permissions in a namespace and each descendant, which stays open until the next step."""
     async for namespace_id in components.descendants.iter_subtree_ids():
         with suppress(NotFound), components.descendants.keep_open(namespace_id) as namespace_components:

@@ -25,7 +25,7 @@ _PARTIAL_ACCESS_WARNING: Final = (
 )
 
 
-async def read_plan(engine: "SystemEngine", request: Request) -> Response:
+async def read_plan(engine: SystemEngine, request: Request) -> Response:
     """Return what an offboarding would revoke, and the report. Nothing is changed."""
     components = engine.components
     home = await Access.load(components, request)
@@ -45,13 +45,13 @@ async def read_plan(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=data)
 
 
-async def read_status(engine: "SystemEngine", request: Request) -> Response:
+async def read_status(engine: SystemEngine, request: Request) -> Response:
     """Return whether an entity's offboarding is complete."""
     entity = await _require_entity(await Access.load(engine.components, request), request, Operation.READ)
     return Response(data={"state": _get_state(engine.components, entity)})
 
 
-async def offboard(engine: "SystemEngine", request: Request) -> Response:
+async def offboard(engine: SystemEngine, request: Request) -> Response:
     """Offboard an entity. If the revocation takes long, the state is `revoking` and a task completes it."""
     components = engine.components
     home = await Access.load(components, request)

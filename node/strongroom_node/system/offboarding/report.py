@@ -55,7 +55,7 @@ _ALWAYS_UNSEEN: Final = (
 class Report:
     """Collects one person's requests, and derives the report from them. Paths start at the request's namespace."""
 
-    def __init__(self, engine: "SystemEngine", request: Request, home: Access, person: Person) -> None:
+    def __init__(self, engine: SystemEngine, request: Request, home: Access, person: Person) -> None:
         self._engine = engine
         self._request = request
         self._home = home

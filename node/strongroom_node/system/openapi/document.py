@@ -85,7 +85,7 @@ async def encode_document(
     return msgspec.json.encode(_describe_document(builder))
 
 
-def _describe_document(builder: "_DocumentBuilder") -> dict[str, Any]:
+def _describe_document(builder: _DocumentBuilder) -> dict[str, Any]:
     return {
         "openapi": "3.0.2",
         "info": {

@@ -96,7 +96,7 @@ class _Subject:
     rejection: Reason | None = None
 
 
-async def explain_request(engine: "SystemEngine", request: Request) -> Response:
+async def explain_request(engine: SystemEngine, request: Request) -> Response:
     """Explain a request of the caller or, with sudo, of another token, entity or list of policies."""
     components = engine.components
     caller = await authorize_self_service(components, request)

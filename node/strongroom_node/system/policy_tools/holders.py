@@ -49,7 +49,7 @@ class PolicyHolder(NamedTuple):
     entity_id: str = ""
 
 
-async def is_policy_attached(engine: "SystemEngine", request: Request, name: str) -> bool:
+async def is_policy_attached(engine: SystemEngine, request: Request, name: str) -> bool:
     """Return whether a role, user, group, entity or service token lists a policy by its exact name.
 
     The globs of token roles are ignored, because they would also match a mistyped policy name.
@@ -68,8 +68,8 @@ async def is_policy_attached(engine: "SystemEngine", request: Request, name: str
 
 
 async def iter_holders(
-    engine: "SystemEngine", request: Request, granting_policies: Collection[str], *, with_globs: bool = True
-) -> AsyncGenerator[PolicyHolder, None]:
+    engine: SystemEngine, request: Request, granting_policies: Collection[str], *, with_globs: bool = True
+) -> AsyncGenerator[PolicyHolder]:
     """Yield the roles, users, groups and entities to which one of `granting_policies` is directly attached."""
     if not (policy_names := frozenset(granting_policies)):
         return
@@ -119,7 +119,7 @@ def _list_group_policies(member_groups: Iterable[Group | None]) -> tuple[str, ..
     return tuple(name for group in member_groups if group is not None for name in group.policies or ())
 
 
-async def _iter_records(view: StorageView) -> AsyncGenerator[bytes, None]:
+async def _iter_records(view: StorageView) -> AsyncGenerator[bytes]:
     """Yield the records of a view. Bypass the cache, so that the scan does not evict frequently used records."""
     async for ids in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR):
         async for record in iter_time_sliced(filter(None, map(view.get, ids))):  # a holder may have thousands of groups

@@ -24,7 +24,7 @@ The limit is needed because a run occupies a shared worker thread even after its
 """
 
 
-async def run_tests(engine: "SystemEngine", request: Request) -> Response:
+async def run_tests(engine: SystemEngine, request: Request) -> Response:
     """Run the policy tests in the request's files. No stored policy is read."""
     files = request.get("files", {})
     if not all(isinstance(text, str) for text in files.values()):

@@ -113,7 +113,7 @@ class _CompiledPolicies(NamedTuple):
 class _PolicyCompiler:
     """Compiles callers' policies, with `proposed` in place of the stored ones. It bypasses the ACL cache."""
 
-    def __init__(self, engine: "SystemEngine", proposed: Mapping[str, StoredPolicy]) -> None:
+    def __init__(self, engine: SystemEngine, proposed: Mapping[str, StoredPolicy]) -> None:
         self._engine, self._proposed = engine, proposed
         self._policy_sets: dict[tuple[str, ...], PolicySet] = {}
 
@@ -140,15 +140,15 @@ class _PolicyCompiler:
         return _CompiledPolicies(policy_set.policies, identity, acl)
 
 
-def _list_policy_names(engine: "SystemEngine", caller: Caller) -> tuple[str, ...]:
+def _list_policy_names(engine: SystemEngine, caller: Caller) -> tuple[str, ...]:
     return (*caller.policies, *(engine.components.identity.get_policies(caller.entity_id) if caller.entity_id else ()))
 
 
-def _is_entity_rejected(engine: "SystemEngine", caller: Caller) -> bool:
+def _is_entity_rejected(engine: SystemEngine, caller: Caller) -> bool:
     return bool(caller.entity_id) and not engine.components.identity.is_active(caller.entity_id)
 
 
-def _route_counter(engine: "SystemEngine", key: CounterKey) -> RoutedQuery:
+def _route_counter(engine: SystemEngine, key: CounterKey) -> RoutedQuery:
     path = key.path if key.kind is PathKind.EXACT else key.path + _PLACEHOLDER_SUFFIX
     return route_query(find_route(engine.components.router, path), Query((_OPERATIONS[key.operation],), path))
 
@@ -234,7 +234,7 @@ class _PolicyEvaluation:
         return {"effect": effect.value, **self._query.describe_counter(counter), "summary": summary}
 
 
-async def try_policies(engine: "SystemEngine", request: Request) -> Response:
+async def try_policies(engine: SystemEngine, request: Request) -> Response:
     """Report the recorded requests whose decision would change under the proposed policies."""
     query, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
     proposed = await parse_proposed_policies(request, query.authorizer)
@@ -296,7 +296,7 @@ def _may_have_policy(caller: Caller, names: Mapping[str, object]) -> bool:
     return bool(caller.entity_id) or not caller.policies or not names.keys().isdisjoint(caller.policies)
 
 
-def _parse_supplied_requests(engine: "SystemEngine", value: Any) -> dict[CounterKey, Total]:
+def _parse_supplied_requests(engine: SystemEngine, value: Any) -> dict[CounterKey, Total]:
     try:
         rows = msgspec.convert(value, list[_SuppliedRequest])
     except msgspec.ValidationError as error:
@@ -318,7 +318,7 @@ def _parse_supplied_requests(engine: "SystemEngine", value: Any) -> dict[Counter
 # --- sys/usage/denials
 
 
-async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, key: CounterKey) -> Explanation:
+async def _explain_counter(engine: SystemEngine, compiler: _PolicyCompiler, key: CounterKey) -> Explanation:
     if key.caller == ANONYMOUS:
         return Explanation(Reason.INVALID_TOKEN)
     if _is_entity_rejected(engine, key.caller):
@@ -335,7 +335,7 @@ async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, ke
     return explanation
 
 
-async def _describe_denial(engine: "SystemEngine", compiler: _PolicyCompiler, key: CounterKey) -> dict[str, Any]:
+async def _describe_denial(engine: SystemEngine, compiler: _PolicyCompiler, key: CounterKey) -> dict[str, Any]:
     if key.caller == ANCESTOR_NAMESPACE_CALLER:
         summary = "The token's policies belong to an ancestor namespace."
     elif key.caller != ANONYMOUS and not key.path:
@@ -347,7 +347,7 @@ async def _describe_denial(engine: "SystemEngine", compiler: _PolicyCompiler, ke
     return {"allowed": False, "reason": "unknown", "summary": summary, "suggested_rule": ""}
 
 
-async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
+async def explain_denials(engine: SystemEngine, request: Request) -> Response:
     """Explain the most frequent denials of a period, under the current policies."""
     query, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
     await query.start(request.get("since"))

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def report_access(engine: "SystemEngine", request: Request) -> Response:
+async def report_access(engine: SystemEngine, request: Request) -> Response:
     """Report the policies that allow a request, their holders, and the callers that sent it."""
     usage, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
     query = parse_query(request)
@@ -103,7 +103,7 @@ async def report_access(engine: "SystemEngine", request: Request) -> Response:
     )
 
 
-async def list_policy_holders(engine: "SystemEngine", request: Request) -> Response:
+async def list_policy_holders(engine: SystemEngine, request: Request) -> Response:
     """List the roles, users, groups and entities to which a policy is attached. The policy need not exist."""
     path_filter, limit = PathFilter(await engine.components.authorizers.load(request)), parse_limit(request)
     holders: list[dict[str, str]] = []
@@ -117,7 +117,7 @@ async def list_policy_holders(engine: "SystemEngine", request: Request) -> Respo
 
 
 async def _decide_access_now(
-    engine: "SystemEngine", policies: list[Policy], query: Query, identity: IdentityContext | None = None
+    engine: SystemEngine, policies: list[Policy], query: Query, identity: IdentityContext | None = None
 ) -> Access | None:
     return await run_in_thread_if_large(
         engine, policies, decide_access, policies, query, identity, engine.components.now()
@@ -128,7 +128,7 @@ def _describe_total(total: Total | None) -> dict[str, Any]:
     return {"requests": total and total.requests, "last_time": total and format_time(total.last_time)}
 
 
-def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, query: Query) -> dict[str, Any]:
+def _describe_policy(engine: SystemEngine, policy: Policy, access: Access, query: Query) -> dict[str, Any]:
     now = engine.components.now()
     explanation = explain([policy], query, None, now, compile_policies([policy], now))
     rules = explanation.unrendered_rules if access is Access.TEMPLATED else explanation.rules
@@ -136,7 +136,7 @@ def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, que
     return {"name": policy.name, "access": access.value, "line": rule.line, "path": rule.path}
 
 
-async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[str, Policy]:
+async def _load_matching_policies(engine: SystemEngine, query: Query) -> dict[str, Policy]:
     """Return the policies that have a rule for the path, reduced to those rules. This bypasses the ACL cache."""
     policies = {}
     for name in await engine.components.policies.list_names():

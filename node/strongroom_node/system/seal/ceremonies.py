@@ -78,7 +78,7 @@ _AUTHENTICATED_PATHS: Final = {
 }
 
 
-async def authorize_ceremony_request(engine: "SystemEngine", request: Request, family: CeremonyFamily) -> bool:
+async def authorize_ceremony_request(engine: SystemEngine, request: Request, family: CeremonyFamily) -> bool:
     """Return whether the request's token authorizes a step. Raises PermissionDenied if not and a token is required."""
     if request.declaration is not None and not request.declaration.unauthenticated:
         return True
@@ -101,7 +101,7 @@ async def authorize_ceremony_request(engine: "SystemEngine", request: Request, f
     raise InvalidToken() if request.token else PermissionDenied()
 
 
-async def _require_sudo(engine: "SystemEngine", request: Request) -> None:
+async def _require_sudo(engine: SystemEngine, request: Request) -> None:
     """Raise PolicyDenied unless the caller has `sudo`.
 
     Creating the first recovery keys requires `sudo`, because their holder can generate a root token.
@@ -113,7 +113,7 @@ async def _require_sudo(engine: "SystemEngine", request: Request) -> None:
 def _create_handler(endpoint: str, method: str) -> Handler:
     family = CeremonyFamily.REKEY if endpoint.startswith("sys/rekey") else CeremonyFamily.GENERATE_ROOT
 
-    async def handle(engine: "SystemEngine", request: Request) -> Response | None:
+    async def handle(engine: SystemEngine, request: Request) -> Response | None:
         request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None

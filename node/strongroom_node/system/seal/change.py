@@ -22,23 +22,23 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def read_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_status(engine: SystemEngine, _request: Request) -> Response:
     """Return the staged seal and the progress of the change."""
     return Response(data=engine.core.seal_manager.seal_change.get_status())
 
 
-async def start_change(engine: "SystemEngine", request: Request) -> Response:
+async def start_change(engine: SystemEngine, request: Request) -> Response:
     """Check the staged seal on every node, and start collecting keys."""
     seal_change = engine.core.seal_manager.seal_change
     return Response(data=await seal_change.start(request.get("skip_nodes", []), request.get("skip_seals", [])))
 
 
-async def cancel_change(engine: "SystemEngine", _request: Request) -> None:
+async def cancel_change(engine: SystemEngine, _request: Request) -> None:
     """Cancel the change and discard the submitted keys."""
     await engine.core.seal_manager.seal_change.cancel()
 
 
-async def submit_key(engine: "SystemEngine", request: Request) -> Response:
+async def submit_key(engine: SystemEngine, request: Request) -> Response:
     """Submit one key share. The share that reaches the threshold changes the seal."""
     if not request.get("key"):
         raise BadRequest("'key' must be specified in request body as JSON")

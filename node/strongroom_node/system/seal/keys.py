@@ -21,22 +21,22 @@ _ENCODED_CHARACTERS_MAX: Final = 4096
 """Limit for an encoded token, which has a few hundred characters. The path that decodes it is unauthenticated."""
 
 
-async def read_key_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_key_status(engine: SystemEngine, _request: Request) -> Response:
     """Return the active key's term, install time and encryption count."""
     return build_top_level_response(rotation.get_key_status(engine.core.components.barrier))
 
 
-async def rotate_key(engine: "SystemEngine", _request: Request) -> None:
+async def rotate_key(engine: SystemEngine, _request: Request) -> None:
     """Add a new key term to the keyring. Data encrypted under earlier terms remains readable."""
     await rotation.rotate_key(engine.core.components.barrier)
 
 
-async def read_rotation_config(engine: "SystemEngine", _request: Request) -> Response:
+async def read_rotation_config(engine: SystemEngine, _request: Request) -> Response:
     """Return the configuration of automatic key rotation."""
     return Response(data=rotation.get_rotation_config(engine.core.components.barrier))
 
 
-async def write_rotation_config(engine: "SystemEngine", request: Request) -> None:
+async def write_rotation_config(engine: SystemEngine, request: Request) -> None:
     """Configure automatic key rotation."""
     await rotation.configure_rotation(
         engine.core.components.barrier,
@@ -46,27 +46,27 @@ async def write_rotation_config(engine: "SystemEngine", request: Request) -> Non
     )
 
 
-async def read_unseal_key_backup(engine: "SystemEngine", _request: Request) -> Response:
+async def read_unseal_key_backup(engine: SystemEngine, _request: Request) -> Response:
     """Return the PGP-encrypted unseal keys that the last rekey backed up."""
     return build_top_level_response(engine.core.seal_manager.rekey.read_backup())
 
 
-async def delete_unseal_key_backup(engine: "SystemEngine", _request: Request) -> None:
+async def delete_unseal_key_backup(engine: SystemEngine, _request: Request) -> None:
     """Delete the backup of the unseal keys."""
     await engine.core.seal_manager.rekey.delete_backup()
 
 
-async def read_recovery_backup(engine: "SystemEngine", _request: Request) -> Response:
+async def read_recovery_backup(engine: SystemEngine, _request: Request) -> Response:
     """Return the PGP-encrypted recovery keys that the last rekey backed up."""
     return build_top_level_response(engine.core.seal_manager.rekey_recovery.read_backup())
 
 
-async def delete_recovery_backup(engine: "SystemEngine", _request: Request) -> None:
+async def delete_recovery_backup(engine: SystemEngine, _request: Request) -> None:
     """Delete the backup of the recovery keys."""
     await engine.core.seal_manager.rekey_recovery.delete_backup()
 
 
-async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
+async def decode_token(_engine: SystemEngine, request: Request) -> Response:
     """Decode a generated root token with its one-time password."""
     encoded: str = request.get("encoded_token", "")
     otp: str = request.get("otp", "")
@@ -82,12 +82,12 @@ async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
     return build_top_level_response({"token": token})
 
 
-async def seal_node(engine: "SystemEngine", _request: Request) -> None:
+async def seal_node(engine: SystemEngine, _request: Request) -> None:
     """Seal the node: discard its keys and stop serving requests until it is unsealed."""
     await engine.core.seal_manager.seal()
 
 
-async def step_down(engine: "SystemEngine", _request: Request) -> None:
+async def step_down(engine: SystemEngine, _request: Request) -> None:
     """Step down as the active node. A standalone node stays active."""
     await engine.core.cluster.step_down()
 

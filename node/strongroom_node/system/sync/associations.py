@@ -109,7 +109,7 @@ def _build_response(destination_key: str, entries: dict[str, dict[str, str]], wa
     return Response(data=data, warnings=list(warnings))
 
 
-async def read_associations(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+async def read_associations(kind: DestinationType, engine: SystemEngine, request: Request) -> Response:
     """Return the associations of a destination, except those of secrets that the caller's policies deny."""
     authorizer = await engine.components.authorizers.load(request)
     store, destination_key = engine.components.sync, f"{kind.name}/{request.get('name')}"
@@ -164,7 +164,7 @@ def _require_capacity(store: SyncStore, destination_key: str) -> None:
         raise TooManyRequests(f"the sync queue has reached its queue_capacity of {capacity}; retry later")
 
 
-async def set_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+async def set_association(kind: DestinationType, engine: SystemEngine, request: Request) -> Response:
     """Associate a secret with a destination. The caller must be allowed to read the secret.
 
     If the association exists, the secret is synced again with the destination's current name template.
@@ -212,7 +212,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
     return await _wait_for_sync_result(components, destination_key, secret_id, association)
 
 
-async def remove_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+async def remove_association(kind: DestinationType, engine: SystemEngine, request: Request) -> Response:
     """Delete an association and its remote secrets. It is not an error if there is none."""
     components, store, destination_key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
     mount_path, path = await _parse_undenied_secret_path(components, request)
@@ -251,7 +251,7 @@ async def _wait_for_sync_result(
     return _build_response(destination_key, _describe_association(components, association), warnings)
 
 
-async def list_secrets(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_secrets(engine: SystemEngine, request: Request) -> Response | None:
     """List the secrets that have an association, except those that the caller's policies deny."""
     authorizer = await engine.components.authorizers.load(request)
     store, total = engine.components.sync, 0
@@ -266,7 +266,7 @@ async def list_secrets(engine: "SystemEngine", request: Request) -> Response | N
     return Response(data={"keys": sorted(key_info), "key_info": key_info, **totals}) if key_info else listing([])
 
 
-async def read_secret_destinations(engine: "SystemEngine", request: Request) -> Response:
+async def read_secret_destinations(engine: SystemEngine, request: Request) -> Response:
     """Return the status of one secret at each of its destinations."""
     store, (mount_path, path) = engine.components.sync, await _parse_undenied_secret_path(engine.components, request)
     if (mount := engine.components.mounts.get(mount_path)) is None:

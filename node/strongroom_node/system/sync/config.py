@@ -30,12 +30,12 @@ _ACTIVATION_FLAG_FIELDS: Final = {
 }
 
 
-async def read_config(engine: "SystemEngine", _request: Request) -> Response:
+async def read_config(engine: SystemEngine, _request: Request) -> Response:
     """Return the settings."""
     return Response(data=asdict(engine.components.sync.get_config()))
 
 
-async def write_config(engine: "SystemEngine", request: Request) -> Response:
+async def write_config(engine: SystemEngine, request: Request) -> Response:
     """Update the settings that are present in the request."""
     changes = {name: request.fields[name] for name in _FIELDS if name in request.fields}
     if changes.get("queue_capacity", 1) < 1:
@@ -43,7 +43,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=asdict(await _change_config(engine.components.sync, changes)))
 
 
-async def reset_config(engine: "SystemEngine", _request: Request) -> None:
+async def reset_config(engine: SystemEngine, _request: Request) -> None:
     """Restore the default settings."""
     await _change_config(engine.components.sync, asdict(SyncConfig()))
 
@@ -58,7 +58,7 @@ async def _change_config(store: SyncStore, changes: dict[str, object]) -> SyncCo
     return config
 
 
-async def read_activation_flags(_engine: "SystemEngine", _request: Request) -> Response:
+async def read_activation_flags(_engine: SystemEngine, _request: Request) -> Response:
     """Report SCIM and secret sync as activated, which they always are.
 
     Nothing is stored, because in Vault the flag only records that the operator accepts the feature's license costs.

@@ -76,7 +76,7 @@ def classify_error(error: Exception) -> tuple[SyncStatus, Backoff, str]:
 class DestinationSession:
     """The shared state of concurrent deliveries to one destination. `retry_at` is set if the destination failed."""
 
-    def __init__(self, engine: "SystemEngine", destination: Destination, owner_tag: str) -> None:
+    def __init__(self, engine: SystemEngine, destination: Destination, owner_tag: str) -> None:
         self.engine = engine
         self.destination = destination
         self.retry_at = 0.0
@@ -167,7 +167,7 @@ class Delivery:
                     await self._update_remote(name, digest=digests[name])
                 else:
                     await self._delete(client, name)
-            except (Unavailable, SystemRejected):
+            except Unavailable, SystemRejected:
                 raise
             except RequestError as error:  # one rejected key must not block the others
                 rejection = rejection or error

@@ -91,7 +91,7 @@ def _describe_destination(destination: Destination) -> dict[str, Any]:
     return data
 
 
-async def list_destinations_by_type(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_destinations_by_type(engine: SystemEngine, _request: Request) -> Response | None:
     """List the types that have destinations, with their names."""
     keys, names = engine.components.sync.list_destinations(), dict[str, list[str]]()
     for destination_key in keys:
@@ -105,19 +105,19 @@ async def list_destinations_by_type(engine: "SystemEngine", _request: Request) -
 
 
 async def list_destinations_of_type(
-    destination_type: DestinationType, engine: "SystemEngine", _request: Request
+    destination_type: DestinationType, engine: SystemEngine, _request: Request
 ) -> Response | None:
     """List the destinations of one type."""
     names = engine.components.sync.view.list_page(f"destinations/{destination_type.name}")
     return Response(data={"keys": names, "total_destinations": len(names)}) if names else listing([])
 
 
-def destination_exists(destination_type: DestinationType, engine: "SystemEngine", request: Request) -> bool:
+def destination_exists(destination_type: DestinationType, engine: SystemEngine, request: Request) -> bool:
     """Return whether the destination exists, which makes a write an update."""
     return engine.components.sync.get_destination(f"{destination_type.name}/{request.get('name')}") is not None
 
 
-async def read_destination(destination_type: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+async def read_destination(destination_type: DestinationType, engine: SystemEngine, request: Request) -> Response:
     """Return a destination without its credentials."""
     destination = engine.components.sync.get_destination(f"{destination_type.name}/{request.get('name')}")
     if destination is None:
@@ -151,14 +151,14 @@ def _apply_fields(
     return after
 
 
-async def _resolve_location(engine: "SystemEngine", destination: Destination) -> str:
+async def _resolve_location(engine: SystemEngine, destination: Destination) -> str:
     """Validate a destination's settings, and return where its secrets are. Raises BadRequest."""
     client = await create_client(destination, compute_owner_tag(engine, destination.key), engine.system)
     await client.close()
     return client.location
 
 
-async def _require_readable_secrets(engine: "SystemEngine", request: Request, destination_key: str) -> None:
+async def _require_readable_secrets(engine: SystemEngine, request: Request, destination_key: str) -> None:
     """Raise PermissionDenied unless the caller may read each of a destination's secrets.
 
     This includes secrets that are being removed, because a removal may first retry creating the remote secret, which
@@ -183,7 +183,7 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, de
 
 
 async def write_destination(
-    destination_type: DestinationType, engine: "SystemEngine", request: Request, *, is_patch: bool = False
+    destination_type: DestinationType, engine: SystemEngine, request: Request, *, is_patch: bool = False
 ) -> Response:
     """Create or update a destination, and start a resync so that new credentials and tags take effect.
 
@@ -230,7 +230,7 @@ def _strip_resync_state(destination: Destination) -> Destination:
 
 
 async def delete_destination(
-    destination_type: DestinationType, engine: "SystemEngine", request: Request
+    destination_type: DestinationType, engine: SystemEngine, request: Request
 ) -> Response | None:
     """Delete a destination after the sync task has removed its associations. Return it if it still exists."""
     store, destination_key = engine.components.sync, f"{destination_type.name}/{request.get('name')}"

@@ -29,7 +29,7 @@ This is longer than the timeout of a call to the destination, and than the delay
 RESPONSE_POLL_SECONDS: Final = 0.02
 
 
-def compute_owner_tag(engine: "SystemEngine", destination_key: str) -> str:
+def compute_owner_tag(engine: SystemEngine, destination_key: str) -> str:
     """Return the value of the owner tag, which marks the external secrets that were synced to this destination.
 
     The value stays the same after a snapshot restore, and if the destination is deleted and created again.
@@ -37,7 +37,7 @@ def compute_owner_tag(engine: "SystemEngine", destination_key: str) -> str:
     return compute_digest(f"{engine.mount.uuid}/{destination_key}")
 
 
-async def process_queue(engine: "SystemEngine", destination_key: str) -> float | None:
+async def process_queue(engine: SystemEngine, destination_key: str) -> float | None:
     """Deliver a destination's due secrets. Return when the next one is due, or None if the queue is empty."""
     store, now = engine.components.sync, engine.components.now
     while (destination := store.get_destination(destination_key)) is not None:
@@ -86,7 +86,7 @@ async def _requeue_future_dated_entries(store: SyncStore, destination_key: str, 
     return is_requeued
 
 
-async def _finish_purge(engine: "SystemEngine", destination_key: str) -> None:
+async def _finish_purge(engine: SystemEngine, destination_key: str) -> None:
     store = engine.components.sync
     with store.view.transaction() as tx:
         destination = store.get_destination(destination_key, tx)

@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 CHOICES_LISTED_MAX: Final = 10
 
 
-def _list_restorable(engine: "SystemEngine", *, is_auth: bool) -> list[TrashedMount]:
+def _list_restorable(engine: SystemEngine, *, is_auth: bool) -> list[TrashedMount]:
     now = engine.components.now()
     entries = engine.components.mounts.trash.list_entries()
     return [entry for entry in entries if entry.expires_at > now and entry.mount.is_auth == is_auth]
 
 
-def _select_entry(engine: "SystemEngine", request: Request, *, is_auth: bool) -> TrashedMount:
+def _select_entry(engine: SystemEngine, request: Request, *, is_auth: bool) -> TrashedMount:
     """Return the one entry that the request's path and accessor select. Raises NotFound or BadRequest."""
     path = f"{'auth/' if is_auth else ''}{request.get('path')}/"
     accessor = request.get("accessor", "")
@@ -56,13 +56,13 @@ def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
     }
 
 
-async def list_trash(engine: "SystemEngine", _request: Request, *, is_auth: bool) -> Response:
+async def list_trash(engine: SystemEngine, _request: Request, *, is_auth: bool) -> Response:
     """List the mounts that can be restored, the most recently disabled first."""
     mounts = [_describe_entry(entry) async for entry in iter_time_sliced(_list_restorable(engine, is_auth=is_auth))]
     return Response(data={"mounts": mounts, **describe_window(engine)})
 
 
-async def restore_mount(engine: "SystemEngine", request: Request, *, is_auth: bool) -> Response:
+async def restore_mount(engine: SystemEngine, request: Request, *, is_auth: bool) -> Response:
     """Enable a disabled mount again, with its data, settings and accessor."""
     components = engine.components
     target = normalize_mount_path(request.get("to", "") or request.get("path"), is_auth=is_auth)
@@ -89,7 +89,7 @@ def require_remount(caller: KVCaller, source: str, target: str) -> None:
         raise caller.deny('restoring to a different path requires "update" and "sudo" on sys/remount')
 
 
-async def erase_mount(engine: "SystemEngine", request: Request, *, is_auth: bool) -> None:
+async def erase_mount(engine: SystemEngine, request: Request, *, is_auth: bool) -> None:
     """Erase a disabled mount's data before its `undo_window` expires."""
     await engine.components.mounts.trash.erase(_select_entry(engine, request, is_auth=is_auth))
 

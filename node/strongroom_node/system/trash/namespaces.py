@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-def _select_entry(engine: "SystemEngine", request: Request) -> TrashedNamespace:
+def _select_entry(engine: SystemEngine, request: Request) -> TrashedNamespace:
     """Return the one entry that the request's name and ID select. Raises NotFound or BadRequest."""
     name = parse_name(request)
     namespace_id = request.get("id", "")
@@ -35,7 +35,7 @@ def _select_entry(engine: "SystemEngine", request: Request) -> TrashedNamespace:
     return selected[0]
 
 
-def _describe_entry(engine: "SystemEngine", entry: TrashedNamespace) -> dict[str, Any]:
+def _describe_entry(engine: SystemEngine, entry: TrashedNamespace) -> dict[str, Any]:
     record = entry.record
     usage = engine.descendants.get_usage(record)
     return {
@@ -49,14 +49,14 @@ def _describe_entry(engine: "SystemEngine", entry: TrashedNamespace) -> dict[str
     }
 
 
-async def list_trash(engine: "SystemEngine", _request: Request) -> Response:
+async def list_trash(engine: SystemEngine, _request: Request) -> Response:
     """List the child namespaces that can be restored, the most recently deleted first."""
     entries = [(each.deleted_at, _describe_entry(engine, each)) async for each in engine.descendants.iter_trashed()]
     namespaces = [description for _, description in sorted(entries, key=lambda pair: -pair[0])]
     return Response(data={"namespaces": namespaces, **describe_window(engine)})
 
 
-async def restore_namespace(engine: "SystemEngine", request: Request) -> Response:
+async def restore_namespace(engine: SystemEngine, request: Request) -> Response:
     """Serve a deleted child again, with its ID, data, limits and lock."""
     caller = await load_caller(engine.components, request)
     name = parse_name(request)
@@ -81,7 +81,7 @@ async def restore_namespace(engine: "SystemEngine", request: Request) -> Respons
     return response
 
 
-async def erase_namespace(engine: "SystemEngine", request: Request) -> Response | None:
+async def erase_namespace(engine: SystemEngine, request: Request) -> Response | None:
     """Erase a deleted child and its deleted descendants before their `undo_window` expires."""
     entry = _select_entry(engine, request)
     await engine.descendants.erase(entry)

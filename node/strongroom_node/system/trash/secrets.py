@@ -30,7 +30,7 @@ def _find_denial(caller: KVCaller, location: KVLocation, name: str) -> str | Non
     return next(filter(None, reasons), None)
 
 
-async def _authorize_location(engine: "SystemEngine", caller: KVCaller) -> KVLocation:
+async def _authorize_location(engine: SystemEngine, caller: KVCaller) -> KVLocation:
     """Return the request's secret or folder. The checks use no stored data, so that their errors reveal nothing."""
     location = await resolve_location(engine.components, caller, "path")
     if not caller.request.get("recursive"):
@@ -44,7 +44,7 @@ async def _authorize_location(engine: "SystemEngine", caller: KVCaller) -> KVLoc
     return location
 
 
-async def erase_secrets(engine: "SystemEngine", request: Request) -> None:
+async def erase_secrets(engine: SystemEngine, request: Request) -> None:
     """Erase every deleted secret that had the request's path, or that was below it."""
     components = engine.components
     caller = KVCaller(request, await authorize_self_service(components, request))

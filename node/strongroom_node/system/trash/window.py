@@ -16,19 +16,19 @@ if TYPE_CHECKING:
 WINDOW_FIELD: Final = {"undo_window": Int("The server's undo_window in seconds.")}
 
 
-def describe_window(engine: "SystemEngine") -> dict[str, int]:
+def describe_window(engine: SystemEngine) -> dict[str, int]:
     """Return the data of `WINDOW_FIELD`."""
     return {"undo_window": int(engine.components.config.undo_window)}
 
 
-def build_missing_entry_error(engine: "SystemEngine", subject: str) -> NotFound:
+def build_missing_entry_error(engine: SystemEngine, subject: str) -> NotFound:
     """Return the error for something that is not in the trash, such as `mount from secret/`."""
     if engine.components.config.undo_window:
         return NotFound(f"the trash has no {subject}; it was not deleted yet, or is erased already")
     return NotFound(f"the trash has no {subject}; undo_window is 0, so every deletion is permanent")
 
 
-async def read_window(engine: "SystemEngine", request: Request) -> Response:
+async def read_window(engine: SystemEngine, request: Request) -> Response:
     """Return the window of the active node, which handles every deletion."""
     await authorize_self_service(engine.components, request)
     return Response(data=describe_window(engine))

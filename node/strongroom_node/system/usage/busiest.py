@@ -41,7 +41,7 @@ class _RequestCounts:
             self.over_quota += requests
 
 
-async def report_paths(engine: "SystemEngine", request: Request) -> Response:
+async def report_paths(engine: SystemEngine, request: Request) -> Response:
     """List the visible mounts and paths with the most requests. A mount's counts include its hidden paths."""
     query = UsageQuery(engine, await engine.components.authorizers.load(request))
     limit = parse_limit(request)

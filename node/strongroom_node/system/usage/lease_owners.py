@@ -95,7 +95,7 @@ class _LeaseScan:
     """The scan of one request. It skips and counts the leases that the caller's policies explicitly deny."""
 
     def __init__(
-        self, engine: "SystemEngine", request: Request, authorizer: Authorizer, *, is_revocation: bool = False
+        self, engine: SystemEngine, request: Request, authorizer: Authorizer, *, is_revocation: bool = False
     ) -> None:
         """Start after the request's cursor. Raises BadRequest."""
         self._hidden_count = self._scanned_count = 0
@@ -146,11 +146,11 @@ class _LeaseScan:
             self._scanned_count += 1
 
 
-async def _start_scan(engine: "SystemEngine", request: Request, *, is_revocation: bool = False) -> _LeaseScan:
+async def _start_scan(engine: SystemEngine, request: Request, *, is_revocation: bool = False) -> _LeaseScan:
     return _LeaseScan(engine, request, await engine.components.authorizers.load(request), is_revocation=is_revocation)
 
 
-async def list_owners(engine: "SystemEngine", request: Request) -> Response:
+async def list_owners(engine: SystemEngine, request: Request) -> Response:
     """Count the leases by owner, and list the owners with the most leases first."""
     totals: defaultdict[Owner, OwnerTotals] = defaultdict(OwnerTotals)
     now = engine.components.now()
@@ -219,7 +219,7 @@ async def _collect_leases(scan: _LeaseScan, limit: int) -> tuple[list[OwnedLease
     return leases, await scan.run(collect_lease)
 
 
-async def list_owner_leases(engine: "SystemEngine", request: Request) -> Response:
+async def list_owner_leases(engine: SystemEngine, request: Request) -> Response:
     """List the leases of one owner."""
     limit: int = request.get("limit")
     if not 1 <= limit <= LEASES_MAX:
@@ -238,7 +238,7 @@ def _describe_lease(lease: OwnedLease) -> dict[str, Any]:
     }
 
 
-async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Response:
+async def revoke_owner_leases(engine: SystemEngine, request: Request) -> Response:
     """Revoke an owner's tokens, and queue its secrets for revocation. The caller's own token is not revoked."""
     if request.get("owner") == UNKNOWN_ID:
         raise BadRequest("the leases without a known owner belong to different applications; revoke them by prefix")

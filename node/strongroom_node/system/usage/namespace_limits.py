@@ -25,13 +25,13 @@ def _describe_usage(usage: Usage, record: NamespaceRecord | None) -> dict[str, A
     return counts | asdict(_NO_LIMITS if record is None else record.limits or _NO_LIMITS)
 
 
-async def read_usage(engine: "SystemEngine", _request: Request) -> Response:
+async def read_usage(engine: SystemEngine, _request: Request) -> Response:
     """Return the limits and the usage of the request's namespace. Both include its descendants."""
     descendants = engine.descendants
     return Response(data=_describe_usage(await descendants.sum_usage(), descendants.get_own_record()))
 
 
-async def list_usage(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_usage(engine: SystemEngine, request: Request) -> Response | None:
     """List the child namespaces with their usage and limits."""
     descendants, (after, limit) = engine.descendants, request.page
     key_info: dict[str, Any] = {}
@@ -42,7 +42,7 @@ async def list_usage(engine: "SystemEngine", request: Request) -> Response | Non
     return listing(list(key_info), key_info)
 
 
-async def list_children_with_limits(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_children_with_limits(engine: SystemEngine, request: Request) -> Response | None:
     """List the child namespaces that have limits."""
     after, limit = request.page
     names: list[str] = []
@@ -54,13 +54,13 @@ async def list_children_with_limits(engine: "SystemEngine", request: Request) ->
     return listing(names)
 
 
-async def read_limits(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_limits(engine: SystemEngine, request: Request) -> Response | None:
     """Return the limits of a child namespace."""
     child = engine.descendants.get_child(request.get("name"))
     return None if child is None or child.limits is None else Response(data=asdict(child.limits))
 
 
-async def write_limits(engine: "SystemEngine", request: Request) -> None:
+async def write_limits(engine: SystemEngine, request: Request) -> None:
     """Change the limits of a child namespace. Omitted limits stay as they are."""
     for name in _LIMITS:
         if request.get(name, 0) < 0:
@@ -71,7 +71,7 @@ async def write_limits(engine: "SystemEngine", request: Request) -> None:
     )
 
 
-async def delete_limits(engine: "SystemEngine", request: Request) -> None:
+async def delete_limits(engine: SystemEngine, request: Request) -> None:
     """Remove all limits of a child namespace."""
     child = engine.descendants.get_child(request.get("name"))
     if child is not None and not child.tainted:

@@ -6,7 +6,7 @@ It selects the period, warns if some of its requests were not counted, and decid
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.sdk.errors import BadRequest
@@ -22,7 +22,6 @@ from strongroom_node.usage.totals import ANONYMOUS, CHUNK_COUNTERS_MAX, Caller, 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-T = TypeVar("T")
 
 PERIOD_RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "from": Text("Start of the period that the counters cover; null if counting has not started.")
@@ -53,7 +52,7 @@ def format_time(seconds: float) -> str | None:
     return format_rfc3339(seconds) if seconds else None
 
 
-async def iter_cooperatively(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
+async def iter_cooperatively[T](engine: SystemEngine, items: Iterable[T]) -> AsyncIterator[T]:
     """Iterate over the items, and yield to other requests and scans after each time slice of SLICE_SECONDS."""
     deadline = time.perf_counter() + SLICE_SECONDS
     for item in items:
@@ -66,7 +65,7 @@ async def iter_cooperatively(engine: "SystemEngine", items: Iterable[T]) -> Asyn
 class UsageQuery:
     """One request's view of the counters. Call `start` before reading any."""
 
-    def __init__(self, engine: "SystemEngine", authorizer: Authorizer) -> None:
+    def __init__(self, engine: SystemEngine, authorizer: Authorizer) -> None:
         """Set up a query for a caller."""
         self.engine, self.authorizer = engine, authorizer
         self.paths = PathFilter(authorizer)

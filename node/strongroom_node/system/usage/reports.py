@@ -47,7 +47,7 @@ OWNERS_MAX: Final = 50_000
 STALE_DAYS_MAX: Final = 3650
 
 
-async def _visit_leases(engine: "SystemEngine", visit: Callable[[OwnedLease], None]) -> bool:
+async def _visit_leases(engine: SystemEngine, visit: Callable[[OwnedLease], None]) -> bool:
     """Call `visit` for each lease until the deadline, and return whether all were visited."""
     deadline = engine.components.now() + LEASE_SCAN_SECONDS_MAX
     async with aclosing(engine.components.usage.iter_leases(SCAN_DELAY_FACTOR)) as leases:
@@ -93,7 +93,7 @@ def _add_activities(activities: defaultdict[Owner, _Activity], chunk: list[Count
                 activity.tokens_created += total.requests
 
 
-async def report_callers(engine: "SystemEngine", request: Request) -> Response:
+async def report_callers(engine: SystemEngine, request: Request) -> Response:
     """List the callers with the most requests, logins and live leases."""
     query, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
     await query.start(request.get("since"))
@@ -130,7 +130,7 @@ def _compute_activity_score(activity: _Activity) -> int:
 # --- growth
 
 
-async def report_growth(engine: "SystemEngine", request: Request) -> Response:
+async def report_growth(engine: SystemEngine, request: Request) -> Response:
     """Compare the numbers of tokens, leases, secrets and entities with an earlier census (a periodic count)."""
     query, usage = UsageQuery(engine, await engine.components.authorizers.load(request)), engine.components.usage
     limit = parse_limit(request)
@@ -187,7 +187,7 @@ async def _sum_daily_sizes(query: UsageQuery, current_sizes: collections.Counter
     return series
 
 
-def _describe_top_owner(engine: "SystemEngine", issued: collections.Counter[Owner]) -> dict[str, Any]:
+def _describe_top_owner(engine: SystemEngine, issued: collections.Counter[Owner]) -> dict[str, Any]:
     """Describe the owner with the largest share of the live leases that were issued in the period."""
     if not issued:
         return {"owner": None, "owner_share": None}
@@ -201,7 +201,7 @@ def _describe_top_owner(engine: "SystemEngine", issued: collections.Counter[Owne
 # --- stale secrets
 
 
-async def report_stale(engine: "SystemEngine", request: Request) -> Response:
+async def report_stale(engine: SystemEngine, request: Request) -> Response:
     """Return one page of the visible KV secrets that were neither read nor written for a number of days."""
     query, usage = UsageQuery(engine, await engine.components.authorizers.load(request)), engine.components.usage
     await query.start(request.get("days") * DAY, STALE_DAYS_MAX * DAY)
@@ -237,7 +237,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
     return query.build_response(counting_began=format_time(query.counting_since), results=results, next=cursor)
 
 
-async def erase_counters(engine: "SystemEngine", _request: Request) -> None:
+async def erase_counters(engine: SystemEngine, _request: Request) -> None:
     """Delete the stored usage data."""
     usage = engine.components.usage
     if usage.process_counters.is_enabled and usage.process_counters.flush_all_nodes is not None:

@@ -29,7 +29,7 @@ INTERVALS: Final = {"minute": (MINUTE, HOUR), "hour": (HOUR, DAY), "day": (DAY, 
 _COUNT_NAMES: Final = ("requests", "denied", "over_quota", "logins")
 
 
-async def report_requests(engine: "SystemEngine", request: Request) -> Response:
+async def report_requests(engine: SystemEngine, request: Request) -> Response:
     """Return the totals of each interval of the period, oldest first. The last interval is still in progress."""
     interval = request.get("interval")
     if interval not in INTERVALS:

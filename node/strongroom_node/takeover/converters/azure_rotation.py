@@ -2,13 +2,13 @@
 
 from msgspec.structs import replace
 
-from strongroom_node.sdk.cloud.azure.mount import Config, RotatedSecret
+from strongroom_node.sdk.cloud.azure.mount import AzureConfig, RotatedSecret
 from strongroom_node.sdk.cloud.azure.rotation import AzureRootRotation
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
 
-def apply_root_rotation(item: Item, fields: JSONFields, config: Config, now: float) -> Config:
+def apply_root_rotation[Config: AzureConfig](item: Item, fields: JSONFields, config: Config, now: float) -> Config:
     """Add the root rotation state to a configuration. Vault switches to a new secret a minute after creating it."""
     key_id = fields.text("client_secret_key_id")
     expires_at = fields.time("root_password_expiration_date")

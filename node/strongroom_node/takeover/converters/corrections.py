@@ -4,7 +4,7 @@ import re
 import shlex
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import Any, Final, Literal, TypeVar, cast
+from typing import Any, Final, Literal, cast
 
 import msgspec
 
@@ -16,9 +16,6 @@ from strongroom_node.takeover.context import SourceMount, SourceNamespace
 from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.items import Item
-
-T = TypeVar("T")
-Struct = TypeVar("Struct", bound=msgspec.Struct)
 
 UpdateMode = Literal["merge", "patch", "replace"]
 """How Vault changes one field of a record: with a write, with a patch, or only with a write of all its fields."""
@@ -77,7 +74,7 @@ class Corrections:
             return limit
         return value
 
-    def validate(
+    def validate[T](
         self, values: Mapping[str, Any], build: Callable[[Mapping[str, Any]], T], *, tolerated: Collection[str] = ()
     ) -> T:
         """Return `build(values)`. If that raises RequestError, omit the item because of the responsible field.
@@ -103,14 +100,14 @@ class Corrections:
                 accepted[name] = values[name]
         return cast("T", msgspec.structs.replace(cast("msgspec.Struct", record), **rejected))
 
-    def validate_struct(
+    def validate_struct[Struct: msgspec.Struct](
         self, record: Struct, check: Callable[[Struct], Struct], *, tolerated: Collection[str] = ()
     ) -> Struct:
         """Return `check(record)`, like `validate`. Its fields must have the names of the API."""
         values = msgspec.structs.asdict(record)
         return self.validate(values, lambda subset: check(type(record)(**subset)), tolerated=tolerated)
 
-    def apply_request(
+    def apply_request[T](
         self,
         paths: Iterable[Path],
         pattern: str,

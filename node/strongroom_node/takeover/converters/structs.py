@@ -1,13 +1,11 @@
 """Read Go structs whose field names match ours, and fields that old records lack or store in a legacy form."""
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.takeover.fields import JSONFields
-
-Struct = TypeVar("Struct", bound=msgspec.Struct)
 
 _GETTERS: Final[dict[Any, Callable[[JSONFields, str], Any]]] = {
     bool: JSONFields.boolean,
@@ -17,7 +15,7 @@ _GETTERS: Final[dict[Any, Callable[[JSONFields, str], Any]]] = {
 }
 
 
-def read_struct(fields: JSONFields, record_type: type[Struct], /, **values: Any) -> Struct:
+def read_struct[Struct: msgspec.Struct](fields: JSONFields, record_type: type[Struct], /, **values: Any) -> Struct:
     """Build a struct from `values` and the same-named JSON fields. An absent field gets Go's zero value.
 
     Numbers must be in `values`, because only the caller knows whether a number is a duration.

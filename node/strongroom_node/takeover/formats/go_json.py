@@ -17,7 +17,7 @@ def decode_json(data: bytes) -> Any:
     """Decode any JSON value. Integers keep all their digits, as RSA and EC keys need. Raises FormatInvalid."""
     try:
         return _decode(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise FormatInvalid("a record is not valid JSON") from None
 
 

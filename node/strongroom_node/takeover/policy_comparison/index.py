@@ -3,12 +3,9 @@
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Generic, TypeVar
 
 from strongroom_node.sdk.names.canonical import fold_name
 from strongroom_node.takeover.policy_comparison.examples import TEMPLATE
-
-T = TypeVar("T")
 
 
 class _Node:
@@ -22,7 +19,7 @@ class _Node:
         self._keys: list[tuple[str, str]] = []
         self._merged: list[tuple[str, _Node]] = []
 
-    def list_matches(self, text: str, wildcard: str) -> list[tuple[str, "_Node"]]:
+    def list_matches(self, text: str, wildcard: str) -> list[tuple[str, _Node]]:
         """Return the children that share a value with a segment, each with its wildcard."""
         if text or wildcard != "+":
             return [(key[1], self.children[key]) for key in self._iter_matching_keys(text, wildcard)]
@@ -64,7 +61,7 @@ def _split_pattern(pattern: str) -> list[tuple[str, str]]:
     return [*keys[:-1], (keys[-1][0], "*")] if pattern.endswith("*") else keys
 
 
-class PatternIndex(Generic[T]):
+class PatternIndex[T]:
     """Values by pattern. Case and the text after a template are ignored, so a search may find too many."""
 
     def __init__(self, entries: Iterable[tuple[str, T]]) -> None:

@@ -39,9 +39,9 @@ class _SharedRule:
     pattern: str
     rule: PathRule
     rules_by_policy: dict[str, list[PathRule]] = field(default_factory=dict)
-    conflicts: dict[Difference, dict["_SharedRule", list[TrialRequest]]] = field(default_factory=dict)
+    conflicts: dict[Difference, dict[_SharedRule, list[TrialRequest]]] = field(default_factory=dict)
     """The other rules and the requests whose difference is reported for this rule's policies."""
-    unnamed: dict[Difference, list["_SharedRule"]] = field(default_factory=dict)
+    unnamed: dict[Difference, list[_SharedRule]] = field(default_factory=dict)
     """The other rules of `conflicts` that no description has named yet."""
 
     @property

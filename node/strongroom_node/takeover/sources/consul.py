@@ -6,7 +6,7 @@ byte of the key. Values are read in transactions.
 
 from asyncio import Runner
 from collections.abc import Generator, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 
 import msgspec
@@ -15,8 +15,6 @@ from strongroom_node.registration.agent import ConsulAgent, ConsulRequestFailed,
 from strongroom_node.sdk.web import WebClient, WebResponse
 from strongroom_node.sdk.web.response import WebResponseTooLarge
 from strongroom_node.takeover.errors import TakeoverFailed
-
-T = TypeVar("T")
 
 LISTING_BYTES_MAX: Final = 8 << 20
 """Maximum size of one listing response: about 60,000 keys."""
@@ -52,7 +50,7 @@ class _Transaction(msgspec.Struct, rename="pascal"):
 
 def read_consul(
     settings: Mapping[str, Any], environ: Mapping[str, str], runner: Runner
-) -> Generator[tuple[bytes, bytes], None, None]:
+) -> Generator[tuple[bytes, bytes]]:
     """Yield the records, and then check that none has changed since the start. Raises TakeoverFailed."""
     overridden = {variable for name, variable in _DEFAULT_VARIABLES.items() if settings.get(name)}
     try:
@@ -175,8 +173,8 @@ class _ConsulClient:
         return response
 
 
-def _decode(response: WebResponse, kind: type[T]) -> T:
+def _decode[T](response: WebResponse, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(response.body, type=kind)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise TakeoverFailed(_INVALID_RESPONSE) from None

@@ -37,7 +37,7 @@ class RaftDirectoryReader:
         self._report = report
         self.index = 0
 
-    def iter_records(self) -> Generator[tuple[bytes, bytes], None, None]:
+    def iter_records(self) -> Generator[tuple[bytes, bytes]]:
         """Yield the records in key order, and report what this node may lack. Raises TakeoverFailed."""
         with _open_database(self._directory / "vault.db") as state:
             for key, value in state.iter_bucket(b"config"):
@@ -73,7 +73,7 @@ def _is_write(encoded_entry: bytes) -> bool:
             return False
         operations = ProtobufFields(_strip_msgpack_header(bytes(entry.data))).messages(1)
         return not operations or not all(operation.text(3).startswith(_LEADERSHIP_PREFIXES) for operation in operations)
-    except (FormatInvalid, ValueError, RecursionError):  # such as one chunk of a large write
+    except FormatInvalid, ValueError, RecursionError:  # such as one chunk of a large write
         return True
 
 

@@ -45,7 +45,7 @@ _FIXED_CONFIG: Final = {
 """obstore would take these options from environment variables that Vault ignores."""
 
 
-def build_client_config(settings: Mapping[str, Any], environ: Mapping[str, str]) -> "S3Config":
+def build_client_config(settings: Mapping[str, Any], environ: Mapping[str, str]) -> S3Config:
     """Translate the stanza, with the environment variables that override it in Vault. Raises TakeoverFailed."""
     bucket = environ.get("AWS_S3_BUCKET") or settings.get("bucket")
     if not bucket:
@@ -81,9 +81,7 @@ def _is_true(value: object) -> bool:
     return str(value).lower() in _TRUE_VALUES
 
 
-def read_s3(
-    settings: Mapping[str, Any], environ: Mapping[str, str], runner: Runner
-) -> Generator[tuple[bytes, bytes], None, None]:
+def read_s3(settings: Mapping[str, Any], environ: Mapping[str, str], runner: Runner) -> Generator[tuple[bytes, bytes]]:
     """Yield the records, and then check that none has changed since it was listed. Raises TakeoverFailed."""
     try:
         access = resolve_storage(settings, environ)
@@ -101,10 +99,10 @@ def read_s3(
         raise TakeoverFailed(_CHANGED_MESSAGE)
 
 
-def _iter_objects(reader: BucketReader, runner: Runner) -> "Iterator[ObjectMeta]":
+def _iter_objects(reader: BucketReader, runner: Runner) -> Iterator[ObjectMeta]:
     """Yield the objects below `core/` and then the others, without the empty ones that mark a folder."""
 
-    async def read_page(pages: "AsyncIterator[list[ObjectMeta]]") -> "list[ObjectMeta] | None":
+    async def read_page(pages: AsyncIterator[list[ObjectMeta]]) -> list[ObjectMeta] | None:
         return await anext(pages, None)
 
     for prefix in ("core/", ""):
@@ -113,7 +111,7 @@ def _iter_objects(reader: BucketReader, runner: Runner) -> "Iterator[ObjectMeta]
             yield from (entry for entry in page if entry["size"] and (prefix or not entry["path"].startswith("core/")))
 
 
-def _iter_batches(reader: BucketReader, runner: Runner) -> "Iterator[list[ObjectMeta]]":
+def _iter_batches(reader: BucketReader, runner: Runner) -> Iterator[list[ObjectMeta]]:
     batch: list[ObjectMeta] = []
     size = 0
     for entry in _iter_objects(reader, runner):
@@ -128,12 +126,12 @@ def _iter_batches(reader: BucketReader, runner: Runner) -> "Iterator[list[Object
     yield batch
 
 
-def _encode_versions(batch: "Sequence[ObjectMeta]") -> bytes:
+def _encode_versions(batch: Sequence[ObjectMeta]) -> bytes:
     return "".join(f"{entry['path']}\0{entry['e_tag']}\0" for entry in batch).encode()
 
 
-async def _download(reader: BucketReader, batch: "Sequence[ObjectMeta]") -> list[tuple[bytes, bytes]]:
-    async def read(entry: "ObjectMeta") -> tuple[bytes, bytes]:
+async def _download(reader: BucketReader, batch: Sequence[ObjectMeta]) -> list[tuple[bytes, bytes]]:
+    async def read(entry: ObjectMeta) -> tuple[bytes, bytes]:
         content = bytearray()
         with suppress(ObjectMissing):
             async with aclosing(reader.download(entry["path"])) as chunks:

@@ -57,7 +57,7 @@ class SnapshotReader:
         self._digests: dict[str, str] = {}
         self.index = 0
 
-    def iter_records(self) -> Generator[tuple[bytes, bytes], None, None]:
+    def iter_records(self) -> Generator[tuple[bytes, bytes]]:
         """Yield the records in key order, and then verify the checksums. Raises TakeoverFailed."""
         try:
             with gzip.GzipFile(fileobj=self._file) as decompressed:

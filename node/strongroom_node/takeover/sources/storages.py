@@ -20,7 +20,7 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.sources.consul import read_consul
 from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX
 
-RecordStream = Generator[tuple[bytes, bytes], None, None]
+RecordStream = Generator[tuple[bytes, bytes]]
 StorageReader = Callable[[Mapping[str, Any], Mapping[str, str], Runner], RecordStream]
 """Takes the stanza's settings and the environment."""
 

@@ -267,7 +267,7 @@ async def fill_through_leader(cluster, count: int, start: int = 0) -> RaftStore:
             leader = await cluster.leader()
             try:
                 await fill(leader, count, start, size=300)
-            except (NotActive, CommitUnknown):
+            except NotActive, CommitUnknown:
                 continue
             return leader
 

@@ -166,7 +166,7 @@ async def test_writes_based_on_the_replaced_state_are_rejected(cluster):
         try:
             await put(leader, f"x{number}", b"x")
             outcomes["written"] += 1
-        except (NotActive, LogBusy):
+        except NotActive, LogBusy:
             outcomes["refused"] += 1
 
     number = 0

@@ -88,7 +88,7 @@ async def test_reload_replaces_the_client_ca(tmp_path, ca):
     async def is_served(certificate):
         try:
             return (await connect_and_probe(node, ca, certificate=certificate))[1]
-        except (ssl.SSLError, ConnectionError, EOFError):
+        except ssl.SSLError, ConnectionError, EOFError:
             return False
 
     async with edge(tls=tls) as node:

@@ -472,6 +472,6 @@ async def test_connection_limit_applies_with_the_proxy_protocol():
 def test_arbitrary_bytes_parse_or_raise_a_proxy_header_error(data):
     try:
         parsed = parse_proxy_header(data)
-    except (NoProxyHeader, ProxyHeaderInvalid):
+    except NoProxyHeader, ProxyHeaderInvalid:
         return
     assert parsed is None or 0 < parsed[1] <= len(data)

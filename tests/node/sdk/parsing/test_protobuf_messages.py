@@ -16,7 +16,7 @@ from strongroom_node.sdk.parsing.protobuf_messages import encode_message, parse_
 class Sample:
     number: Annotated[int, 1] = 0
     text: Annotated[str, 2] = ""
-    child: Annotated["Sample | None", 3] = None
+    child: Annotated[Sample | None, 3] = None
     names: Annotated[list[str], 4] = field(default_factory=list)
     counts: Annotated[dict[str, int], 5] = field(default_factory=dict)
     ratio: Annotated[float, 6] = 0.0

@@ -55,7 +55,7 @@ async def run(users, times):
     for _ in range(times):
         try:
             users.stored = await rotate(users.stored, users, lambda: 7.0)
-        except (Stopped, RotationRejected):
+        except Stopped, RotationRejected:
             continue
 
 

@@ -118,6 +118,6 @@ class FakeAWSKMS(FakeVault):
                 blob = base64.b64decode(body["CiphertextBlob"])
                 try:
                     return {"Plaintext": key.decrypt(blob[:12], blob[12:], context)}
-                except (InvalidTag, ValueError):
+                except InvalidTag, ValueError:
                     raise _KMSError("InvalidCiphertextException") from None
         raise _KMSError("InvalidKeyUsageException")

@@ -32,7 +32,7 @@ def _generate_material(_number):
 @dataclass(eq=False)
 class SigningKey:
     material: int = 0
-    account: "Account | None" = None
+    account: Account | None = None
     created_at: float = 0.0
     id: str = field(default_factory=lambda: secrets.token_hex(20))
 

@@ -108,6 +108,6 @@ class FakeCloudKMS:
         for version in key.versions:
             try:
                 return self._encode_checked("plaintext", version.decrypt(ciphertext[:12], ciphertext[12:], context))
-            except (InvalidTag, ValueError):
+            except InvalidTag, ValueError:
                 continue
         raise build_error(400, "Decryption failed: the ciphertext is invalid.")

@@ -129,7 +129,7 @@ class FakeCA(LoopbackServer):
             return build_problem(403, "unauthorized" if account else "accountDoesNotExist")
         try:
             payload = _verify(request.json, account["key"])[1]
-        except (AssertionError, ValueError, TypeError, AttributeError, JoseError):
+        except AssertionError, ValueError, TypeError, AttributeError, JoseError:
             return build_problem(400, "malformed", "JWS verification error")
         if step in self.lagging_steps:
             self.lagging_steps.remove(step)

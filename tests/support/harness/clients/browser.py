@@ -108,7 +108,7 @@ class API:
         self.write(f"sys/mounts/{path}", type=kind)
         return path
 
-    def create_namespace(self) -> "API":
+    def create_namespace(self) -> API:
         """Create a namespace below the root, and return a client for it."""
         name = unique("team")
         self.write(f"sys/namespaces/{name}")

@@ -45,7 +45,7 @@ class CuttingProxy(FakeVault):
                 connection.request(request.method, request.target, request.body, request.headers)
                 response = connection.getresponse()
                 return FakeResponse(response.status, response.read(), {"Content-Type": "application/json"})
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return FakeResponse(502)
 
 

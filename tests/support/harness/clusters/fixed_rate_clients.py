@@ -84,6 +84,6 @@ class FixedRateClients:
             with connection.getresponse() as response:
                 response.read()
                 return response.status in {200, 204}
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             connection.close()
             return False

@@ -11,7 +11,7 @@ from support.harness.clusters.cluster import SHAMIR, STATIC_SEAL, Cluster, Node,
 
 @dataclass
 class KVNode(Node):
-    cluster: "KVCluster" = field(kw_only=True, repr=False, compare=False)
+    cluster: KVCluster = field(kw_only=True, repr=False, compare=False)
 
     def request(
         self,

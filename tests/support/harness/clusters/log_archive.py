@@ -138,7 +138,7 @@ class ArchivingNode:
     def list_objects(self, suffix: str) -> list[str]:
         return sorted(name for name in self.bucket.objects if name.endswith(suffix))
 
-    async def recover(self, **target) -> "Recovery":
+    async def recover(self, **target) -> Recovery:
         return await recover(self.bucket, self.create_unwrapper(), **target)
 
 

@@ -46,7 +46,7 @@ class Thief:
         for root in tuple(self.roots):
             try:
                 self.keys |= {term.key.reveal() for term in Keyring.decrypt(root, key, sealed).terms}
-            except (FrameInvalid, StoreCorrupt):
+            except FrameInvalid, StoreCorrupt:
                 continue
 
     def _open_successor(self, sealed: bytes) -> None:

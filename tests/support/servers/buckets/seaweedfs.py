@@ -126,6 +126,6 @@ def _accepts_writes(server: S3Server) -> bool:
     try:
         for _ in range(2):
             server.call("put_object", Bucket=server.create_bucket(), Key="ready", Body=bytes(4096))
-    except (botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError):
+    except botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError:
         return False
     return True

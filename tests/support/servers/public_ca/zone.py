@@ -78,7 +78,7 @@ def query_zone(name: str, record_type: str = "TXT", server: str = PRIMARY) -> se
     """Return a name's records at one server, which are none if it does not respond."""
     try:
         response = dns.query.udp(dns.message.make_query(name, record_type), server, timeout=1)
-    except (dns.exception.Timeout, OSError):
+    except dns.exception.Timeout, OSError:
         return set()
     return {record.to_text().strip('"') for records in response.answer for record in records}
 

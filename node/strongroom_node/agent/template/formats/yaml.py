@@ -77,7 +77,7 @@ def _is_timestamp(text: str) -> bool:
 
 def _compare_strings(left: str, right: str) -> int:
     """Compare in natural order: `a2` comes before `a10`, and any other character before a letter."""
-    start = sum(1 for _ in takewhile(bool, map(str.__eq__, left, right)))
+    start = sum(1 for _ in takewhile(bool, map(str.__eq__, left, right, strict=False)))
     left_character, right_character = left[start : start + 1], right[start : start + 1]
     if not left_character or not right_character:
         return len(left) - len(right)
@@ -170,7 +170,7 @@ def parse_yaml(text: str) -> Any:
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         raise FunctionError(f"yaml: line {line}: invalid syntax") from None
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         raise FunctionError("yaml: invalid character or encoding") from None
 
 

@@ -200,7 +200,8 @@ def _build_deep_key(value: Any) -> Hashable:
         return type(value), tuple(map(_build_deep_key, value))
     if isinstance(value, dict):
         return type(value), frozenset(zip(value, map(_build_deep_key, value.values()), strict=True))
-    return type(get_go_value(value)), get_go_value(value)
+    go_value = get_go_value(value)
+    return go_value.__class__, go_value
 
 
 def _build_list(*items: Any) -> list[Any]:

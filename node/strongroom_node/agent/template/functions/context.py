@@ -17,13 +17,13 @@ class FunctionContext:
 
     inputs: EvaluationInputs
     budget: EvaluationBudget
-    _regexes: dict[str, "Regex"] = field(default_factory=dict, repr=False)
+    _regexes: dict[str, Regex] = field(default_factory=dict, repr=False)
 
     def read_time(self) -> Time:
         """Return the current time in UTC."""
         return Time(round(self.inputs.now * 1e6) * 1000)
 
-    def compile_regex(self, pattern: str) -> "Regex":
+    def compile_regex(self, pattern: str) -> Regex:
         """Compile a pattern, at most once for each evaluation. Raises FunctionError."""
         from strongroom_node.agent.template.regex import Regex  # noqa: PLC0415 - few templates need RE2
 

@@ -220,7 +220,7 @@ def _build_decimal_fold(operate: Callable[[Fraction, Fraction], Fraction]) -> Fu
             )
         except ZeroDivisionError:
             raise FunctionError("decimal division by 0") from None
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise FunctionError("a number is not finite, or too large") from None
 
     return calculate

@@ -80,7 +80,7 @@ class InterfaceAddress(Struct):
         """The methods that templates may call, by their Go names."""
         return {"Attr": self.read_attribute, "String": lambda: f"{self.read_attribute('string')} {{{self.name}}}"}
 
-    def with_address(self, ip_as_int: int, prefix_length: int) -> "InterfaceAddress":
+    def with_address(self, ip_as_int: int, prefix_length: int) -> InterfaceAddress:
         """Return another address on the same interface."""
         address = type(self.address)((ip_as_int, prefix_length))
         return InterfaceAddress(address, self.name, self.flags, has_default_route=self.has_default_route)

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from strongroom_node.engines.database.external import messages
 from strongroom_node.engines.database.external.details import build_connection_details, redact_error
@@ -12,8 +12,6 @@ from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable
 from strongroom_node.sdk.external_plugins import PluginChannel
 from strongroom_node.sdk.parsing.protobuf_struct import decode_struct, encode_struct
-
-T = TypeVar("T")
 
 CALL_TIMEOUT_SECONDS: Final = 25.0
 """Timeout of one plugin call. Both `Initialize` and `DeleteUser` must fit in a revocation's one-minute timeout."""
@@ -51,7 +49,7 @@ class ExternalDatabase:
         await channel.close()
         return details
 
-    async def call(
+    async def call[T](
         self, operation: str, method: str, message: Any, reply_type: type[T], secrets: Sequence[str] = ()
     ) -> T:
         """Call a method. `operation` is the label for metrics, and errors never contain `secrets`.
@@ -117,7 +115,7 @@ class ExternalDatabase:
             raise
         return channel, (reply.config and decode_struct(reply.config)) or details
 
-    async def _send(
+    async def _send[T](
         self, channel: PluginChannel, method: str, message: Any, reply_type: type[T], secrets: Sequence[str]
     ) -> T:
         try:

@@ -334,7 +334,7 @@ class MySQL:
             try:
                 with _translate_errors(username=username):
                     await connection.open()
-            except (OSError, SystemUnreachable):
+            except OSError, SystemUnreachable:
                 if number == len(address.hosts):
                     raise
             else:
@@ -383,7 +383,7 @@ def _translate_errors(change: UserChange | None = None, username: str = "") -> I
         translated_error = (
             error.__cause__ if isinstance(error.__cause__, OSError) else _convert_error(error, change, username)
         )
-    except (RuntimeError, AttributeError):
+    except RuntimeError, AttributeError:
         # The driver accessed a stream it had already closed.
         translated_error = SystemUnreachable("the connection was lost")
     if translated_error is not None:

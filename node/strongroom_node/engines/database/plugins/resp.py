@@ -48,7 +48,7 @@ class RedisConnection:
             return await self._read_reply(0)
         except asyncio.IncompleteReadError:
             raise SystemUnreachable("the server closed the connection") from None
-        except (ValueError, asyncio.LimitOverrunError):
+        except ValueError, asyncio.LimitOverrunError:
             raise SystemUnreachable(_NOT_REDIS) from None
 
     async def _read_reply(self, depth: int) -> Reply:

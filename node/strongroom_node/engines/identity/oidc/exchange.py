@@ -93,7 +93,7 @@ def _authenticate_client(engine: IdentityEngine, request: Request) -> OIDCClient
     if scheme.lower() == "basic":
         try:
             client_id, _, secret = decode_base64(encoded_credentials.strip()).decode().partition(":")
-        except (Base64Invalid, UnicodeError):
+        except Base64Invalid, UnicodeError:
             raise _build_invalid_client_error() from None
         client_id, secret = unquote_plus(client_id), unquote_plus(secret)
     if not client_id:

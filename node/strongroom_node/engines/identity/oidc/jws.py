@@ -40,7 +40,7 @@ class TokenInvalid(ValueError):
 class _Registry(JWSRegistry):
     max_payload_length = TOKEN_BYTES_MAX
 
-    def get_alg(self, name: str) -> "JWSAlgModel":
+    def get_alg(self, name: str) -> JWSAlgModel:
         """Return an allowed algorithm, without the library's warning that RFC 9864 renames EdDSA.
 
         Vault's clients expect the old name.
@@ -97,7 +97,7 @@ def read_key_id(token: str) -> str:
     try:
         header = jws.extract_compact(token.encode(), registry=_VERIFICATION_REGISTRY).headers()
         return str(header.get("kid", ""))
-    except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
+    except JoseError, ValueError, TypeError, AttributeError, RecursionError:
         raise TokenInvalid("error parsing token: it is not a signed JWT") from None
 
 
@@ -107,7 +107,7 @@ def verify(public_jwk: dict[str, str], token: str) -> dict[str, Any]:
     try:
         key = _KEY_CLASSES[algorithm[:2]].import_key(dict(public_jwk))
         return dict(jwt.decode(token, key, registry=_Registry(algorithms=[algorithm])).claims)
-    except (JoseError, ValueError, TypeError, RecursionError):
+    except JoseError, ValueError, TypeError, RecursionError:
         raise TokenInvalid("the signature is invalid") from None
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from strongroom_node.engines.identity.oidc.records import (
     WILDCARD,
@@ -20,8 +20,6 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-T = TypeVar("T")
 
 DEFAULT: Final = "default"
 """Name of the built-in key, which is generated on first use, and of the built-in provider that allows all clients."""
@@ -136,7 +134,7 @@ async def cache_referrers(view: StorageView) -> None:
     await PROVIDERS.load_all(view)
 
 
-class ReferencedRecords(Records[T]):
+class ReferencedRecords[T](Records[T]):
     """Records whose deletion searches all referrers in its transaction."""
 
     async def delete(self, engine: Any, request: Request) -> Response | None:

@@ -86,7 +86,7 @@ class Directory:
     async def _read_all(self, resource_ids: list[str]) -> list[Document]:
         return [each async for resource_id in iter_time_sliced(resource_ids) if (each := self.read(resource_id))]
 
-    async def render(self, resource_ids: list[str], projection: "Projection | None") -> list[Document]:
+    async def render(self, resource_ids: list[str], projection: Projection | None) -> list[Document]:
         """Return resources as a response shows them, skipping those that the client does not manage."""
         documents = await self._read_all(resource_ids)
         if projection is not None:
@@ -113,7 +113,7 @@ class Directory:
             after = max(view.list_page(prefix, after, min(_KEY_BATCH_SIZE, offset - start)), default=after)
         return view.list_page(prefix, after, count), total
 
-    async def search(self, query_filter: "Filter") -> list[str]:
+    async def search(self, query_filter: Filter) -> list[str]:
         """Return the IDs of the resources that match a filter."""
         view = self.engine.store.view
         candidate_ids = self._list_candidates(query_filter.equalities)

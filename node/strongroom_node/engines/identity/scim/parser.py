@@ -93,7 +93,7 @@ def _validate_resource(kind: Kind, attributes: Document) -> Any:
     required = {_normalize_path(kind, key): value for key, value in required.items()}
     try:
         return validate(required | optional)
-    except (ValidationError, SCIMException):
+    except ValidationError, SCIMException:
         valid = {key: value for key, value in optional.items() if _succeeds(validate, {**required, key: value})}
         return validate(required | valid)
 
@@ -101,7 +101,7 @@ def _validate_resource(kind: Kind, attributes: Document) -> Any:
 def _succeeds(call: Callable[[Any], object], argument: object) -> bool:
     try:
         call(argument)
-    except (ValidationError, SCIMException):
+    except ValidationError, SCIMException:
         return False
     return True
 

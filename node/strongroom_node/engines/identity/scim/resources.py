@@ -5,7 +5,7 @@ import importlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 import structlog
@@ -28,7 +28,6 @@ from strongroom_storage.transaction import Transaction
 if TYPE_CHECKING:
     from strongroom_node.engines.identity.scim.parser import Projection
 
-T = TypeVar("T")
 _BuildChange = Callable[[Change | None], Awaitable[Change]]
 """Returns the new state of a resource from its current state, which is None for a creation."""
 
@@ -39,7 +38,7 @@ _WRITE_ATTEMPTS_MAX: Final = 10
 """How often a patch is applied again because another request changed the resource in the meantime."""
 
 
-async def call_parser(engine: IdentityEngine, call: Callable[[Any], T]) -> T:
+async def call_parser[T](engine: IdentityEngine, call: Callable[[Any], T]) -> T:
     """Pass the module `parser` to a function, in a thread. The first call imports the module there."""
     return await engine.system.run_blocking(lambda: call(importlib.import_module(f"{__package__}.parser")))
 
@@ -89,7 +88,7 @@ def _build_not_found_error(kind: Kind) -> NotFound:
     return NotFound(f"this SCIM client has no {kind} with that ID")
 
 
-async def _parse_projection(engine: IdentityEngine, request: Request, kind: Kind) -> "Projection | None":
+async def _parse_projection(engine: IdentityEngine, request: Request, kind: Kind) -> Projection | None:
     included = request.query.get("attributes", "")
     excluded = request.query.get("excludedAttributes", "")
     if not included and not excluded:
@@ -98,7 +97,7 @@ async def _parse_projection(engine: IdentityEngine, request: Request, kind: Kind
     return projection
 
 
-async def _render(directory: Directory, resource_id: str, projection: "Projection | None") -> Document:
+async def _render(directory: Directory, resource_id: str, projection: Projection | None) -> Document:
     documents = await directory.render([resource_id], projection)
     if not documents:
         raise _build_not_found_error(directory.kind)

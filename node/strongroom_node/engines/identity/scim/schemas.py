@@ -77,7 +77,7 @@ class Member(ComplexAttribute):
 
     value: Annotated[str | None, Mutability.immutable, CaseExact.true] = None
     """The ID of a user of the same client."""
-    ref: Annotated[Reference["User"] | None, Mutability.immutable] = Field(  # type: ignore[type-arg]  # only names the type
+    ref: Annotated[Reference[User] | None, Mutability.immutable] = Field(  # type: ignore[type-arg]  # only names the type
         None, serialization_alias="$ref", validation_alias="$ref"
     )
     """The user's URL."""

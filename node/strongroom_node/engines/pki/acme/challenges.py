@@ -238,7 +238,7 @@ async def _fetch_url(url: str, config: Config) -> _HTTPResponse:
         default_port = {"http": HTTP_PORT, "https": TLS_PORT}[url_parts.scheme]
         has_default_port, host = url_parts.port in {None, default_port}, url_parts.hostname or ""
         path = f"{url_parts.path or '/'}{'?' if url_parts.query else ''}{url_parts.query}".encode("ascii")
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         has_default_port, host, path, default_port = False, "", b"", 0
     if not has_default_port or not host or url_parts.username is not None or b" " in path:
         raise ACMEProblem("connection", "the redirect target is not an HTTP or HTTPS URL on the default port")

@@ -72,7 +72,7 @@ def parse_jwk(document: object) -> Key:
         public_members = {name: value for name, value in document.items() if name in {"kty", "crv", "x", "y", "n", "e"}}
         key = import_key(public_members)
         key.thumbprint()
-    except (JoseError, ValueError, TypeError, KeyError, AttributeError):
+    except JoseError, ValueError, TypeError, KeyError, AttributeError:
         raise ACMEProblem("badPublicKey", "jwk cannot be parsed") from None
     if isinstance(key, RSAKey) and key.public_key.public_numbers().e.bit_length() > RSA_EXPONENT_BITS_MAX:
         raise ACMEProblem("badPublicKey", f"the exponent of an RSA key must have at most {RSA_EXPONENT_BITS_MAX} bits")
@@ -96,7 +96,7 @@ def verify_signature(jws: UnverifiedJWS, key: Key) -> None:
 def _has_valid_signature(jws: UnverifiedJWS, algorithm: str, key: Key) -> bool:
     try:
         return _REGISTRY.get_alg(algorithm).verify(jws.signing_input, jws.signature, key)
-    except (JoseError, ValueError, TypeError, AttributeError):  # the key type does not match the algorithm
+    except JoseError, ValueError, TypeError, AttributeError:  # the key type does not match the algorithm
         return False
 
 

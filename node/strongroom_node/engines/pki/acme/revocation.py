@@ -78,7 +78,7 @@ async def read_renewal_info(engine: PKIEngine, request: Request) -> Response:
     try:
         stored = find_stored_certificate(engine, int.from_bytes(decode_base64url(serial)))
         authority_key_id = decode_base64url(encoded_key_id)
-    except (Base64Invalid, OverflowError):
+    except Base64Invalid, OverflowError:
         stored, authority_key_id = None, b""
     certificate = None if stored is None else stored[0]
     if certificate is None or decode_authority_key_id(certificate.extensions) != authority_key_id:

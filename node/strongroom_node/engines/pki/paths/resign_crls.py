@@ -138,7 +138,7 @@ def _parse_extensions(value: object) -> Extensions:
         try:
             oid = x509.ObjectIdentifier(str(raw_extension.get("id", "")))
             content = decode_base64(str(raw_extension.get("value", "")))
-        except (ValueError, Base64Invalid):
+        except ValueError, Base64Invalid:
             raise BadRequest("an extension requires an id, such as 1.2.3.4, and a value in base64") from None
         if oid in _GENERATED_EXTENSIONS:
             raise BadRequest(f"the extension {oid.dotted_string} is reserved: it is added to the CRL automatically")

@@ -118,14 +118,14 @@ class ParsedCertificate:
             der.encode_element(der.SEQUENCE, body + _PLACEHOLDER_ALGORITHM + der.encode_bit_string(b""))
         )
 
-    def is_signed_by(self, issuer: "ParsedCertificate") -> bool:
+    def is_signed_by(self, issuer: ParsedCertificate) -> bool:
         """Return whether `issuer`'s subject is this certificate's issuer name, and its key verifies the signature."""
         # The outer algorithm identifier is not signed, so it must equal the inner one (RFC 5280, section 4.1.1.2).
         if self.issuer != issuer.subject or self._algorithm != self._signed_data.algorithm:
             return False
         try:
             verify_signature(self._signed_data, issuer.public_key())
-        except (SignatureInvalid, der.DERInvalid):
+        except SignatureInvalid, der.DERInvalid:
             return False
         return True
 
@@ -149,6 +149,6 @@ def _decode_time(value: der.Element) -> datetime:
     if match is not None:
         try:
             return datetime.fromisoformat((b"%sT%s%s%s" % match.groups(b"00")).decode()).astimezone(UTC)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             pass
     raise der.DERInvalid("the validity period has an invalid time")

@@ -66,7 +66,7 @@ class DistinguishedName:
         values = self.get_all(oid)
         return values[-1] if values else ""
 
-    def has_same_attributes(self, other: "DistinguishedName") -> bool:
+    def has_same_attributes(self, other: DistinguishedName) -> bool:
         """Return whether two names differ only in the order, grouping or string types of their attributes."""
         return set(self.attributes) == set(other.attributes)
 

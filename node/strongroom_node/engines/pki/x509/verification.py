@@ -95,7 +95,7 @@ def load_public_key(key_info: der.Element) -> PublicKey:
         )
     try:
         return cast("PublicKey", load_der_public_key(key_info.der))
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise der.DERInvalid("the public key is malformed, or is on an unsupported curve") from None
 
 
@@ -111,7 +111,7 @@ def verify_signature(signed: SignedData, key: PublicKey, *, allow_sha1: bool = F
         raise SignatureInvalid("the signature algorithm does not match the key")
     try:
         key.verify(signed.signature, signed.body.der, *arguments)
-    except (InvalidSignature, UnsupportedAlgorithm, ValueError):
+    except InvalidSignature, UnsupportedAlgorithm, ValueError:
         raise SignatureInvalid("the signature does not match the key") from None
 
 

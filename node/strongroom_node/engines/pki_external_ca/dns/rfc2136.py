@@ -176,9 +176,9 @@ class RFC2136Client:
         server = f"the name server {self._config.nameserver}"
         try:
             yield
-        except (dns.tsig.PeerBadTime, dns.tsig.BadTime):
+        except dns.tsig.PeerBadTime, dns.tsig.BadTime:
             raise DNSFailed(f"the clock of {server} differs from ours by more than five minutes") from None
-        except (dns.tsig.PeerError, dns.tsig.BadSignature):
+        except dns.tsig.PeerError, dns.tsig.BadSignature:
             raise DNSFailed(f"{server} rejected the TSIG key: check its name, secret and algorithm") from None
         except (OSError, EOFError, dns.exception.Timeout) as error:
             reason = "timed out" if isinstance(error, dns.exception.Timeout) else describe_connection_error(error)
@@ -202,7 +202,7 @@ async def _query_txt(address: str, name: str, key: dns.tsig.Key | None) -> dns.m
         query.use_tsig(key)
     try:
         response, _ = await dns.asyncquery.udp_with_fallback(query, address, QUERY_TIMEOUT_SECONDS, DNS_PORT)
-    except (OSError, EOFError, dns.exception.DNSException):
+    except OSError, EOFError, dns.exception.DNSException:
         return None
     return response if _is_authoritative(response) else None
 

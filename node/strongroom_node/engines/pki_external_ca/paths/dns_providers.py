@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -25,14 +25,12 @@ from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-Config = TypeVar("Config", bound=ProviderConfig)
-
 TTL_SECONDS_MAX: Final = 86400
 _SECRET_FIELDS: Final = ("tsig_secret", "secret_access_key")
 _KEY_NAME: Final = re.compile(r"(?=.{1,254}\Z)[\w-]{1,63}(?:\.[\w-]{1,63})*\.?", re.ASCII)
 
 
-def _apply_request(before: Config, request: Request, now: float) -> Config:
+def _apply_request[Config: ProviderConfig](before: Config, request: Request, now: float) -> Config:
     """Apply a request, without the white space and byte order marks that files add. Raises BadRequest."""
     texts = {name: text.strip("\ufeff \t\r\n") for name, text in request.fields.items() if isinstance(text, str)}
     changes = {name: text for name, text in texts.items() if name in before.__struct_fields__}
@@ -45,7 +43,9 @@ def _apply_request(before: Config, request: Request, now: float) -> Config:
     return replace(config, identifiers=tuple(patterns))
 
 
-def _require_secret_again(before: Config, config: Config, request: Request, secret: str, *fields: str) -> None:
+def _require_secret_again[Config: ProviderConfig](
+    before: Config, config: Config, request: Request, secret: str, *fields: str
+) -> None:
     """Raise BadRequest if a request directs a stored secret elsewhere without knowing it."""
     changed_fields = [name for name in fields if getattr(before, name) != getattr(config, name)]
     if changed_fields and getattr(before, secret) and not request.has(secret):
@@ -103,7 +103,7 @@ def _describe_provider(config: ProviderConfig) -> dict[str, Any]:
     return data | {"ttl": format_duration(config.ttl)} | {name: format_rfc3339(time) for name, time in dates.items()}
 
 
-def _declare_provider(
+def _declare_provider[Config: ProviderConfig](
     provider_type: str,
     title: str,
     records: Records[Config],

@@ -119,7 +119,7 @@ class SigningVersion(KeyVersion, ABC):
     def _decode_private_key(self) -> PrivateKey:
         return load_private_key(self.stored.secret)
 
-    def derive_for_context(self, key: TransitKey, context: bytes) -> "SigningVersion":  # noqa: ARG002 -- for overrides
+    def derive_for_context(self, key: TransitKey, context: bytes) -> SigningVersion:  # noqa: ARG002 -- for overrides
         """Return the version that signs for a context: this one, unless the key is derived. Raises BadRequest."""
         if key.derived:
             raise BadRequest(f"key derivation not supported for keys of type {key.type}")
@@ -352,7 +352,7 @@ class Ed25519Version(SigningVersion):
     def _decode_private_key(self) -> PrivateKey:
         return ed25519.Ed25519PrivateKey.from_private_bytes(self.stored.secret[:SEED_BYTES])
 
-    def derive_for_context(self, key: TransitKey, context: bytes) -> "Ed25519Version":
+    def derive_for_context(self, key: TransitKey, context: bytes) -> Ed25519Version:
         """Return the key derived for a context, or this version if the key does not use derivation."""
         if not key.derived:
             return self

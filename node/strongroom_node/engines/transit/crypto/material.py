@@ -87,7 +87,7 @@ class KeyVersion:
         """Decrypt the output of `encrypt`. Raise BadRequest for any other input."""
         raise BadRequest(f"message decryption not supported for key type {key.type}")
 
-    def with_padding(self, scheme: str) -> "KeyVersion":  # noqa: ARG002  -- only RSA has a padding scheme
+    def with_padding(self, scheme: str) -> KeyVersion:  # noqa: ARG002  -- only RSA has a padding scheme
         """Return a view of this version that uses a padding scheme. Raises BadRequest."""
         return self
 

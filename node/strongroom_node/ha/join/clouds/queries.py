@@ -94,7 +94,7 @@ class GCEQuery:
         try:
             # Vault passes the pattern to a filter of Google's API, which allows quotes around it.
             return re2.fullmatch(self.zone_pattern.strip("'\""), zone.rpartition("/")[2], options) is not None
-        except (re2.error, UnicodeError):
+        except re2.error, UnicodeError:
             raise BadRequest("zone_pattern in auto_join is not a valid RE2 expression") from None
 
 

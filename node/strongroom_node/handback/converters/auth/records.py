@@ -1,7 +1,7 @@
 """The handback of records that correspond one to one: configurations and roles."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -10,13 +10,13 @@ from strongroom_node.handback.converters.route_names import require_routable_nam
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 
-Struct = TypeVar("Struct", bound=msgspec.Struct)
-
-Encoder = Callable[[HandbackMount, HandbackItem, Struct], dict[str, Any]]
+type Encoder[Struct: msgspec.Struct] = Callable[[HandbackMount, HandbackItem, Struct], dict[str, Any]]
 """Returns the target's fields that the layout does not copy. Raises Omitted if the record cannot return."""
 
 
-def convert_config(mount: HandbackMount, layout: Layout[Struct], encode: Encoder[Struct]) -> None:
+def convert_config[Struct: msgspec.Struct](
+    mount: HandbackMount, layout: Layout[Struct], encode: Encoder[Struct]
+) -> None:
     """Convert the mount's configuration. Use it only for a method that accepts no login without one."""
     if (record := mount.get("config")) is not None:
         with mount.item("config") as item:
@@ -24,7 +24,7 @@ def convert_config(mount: HandbackMount, layout: Layout[Struct], encode: Encoder
             item.put("config", layout.encode(config) | encode(mount, item, config))
 
 
-def convert_records(
+def convert_records[Struct: msgspec.Struct](
     mount: HandbackMount, prefix: str, path: str, kind: str, layout: Layout[Struct], encode: Encoder[Struct]
 ) -> None:
     """Convert the records below a storage prefix, which is the same in the target. `path` is their API path prefix."""

@@ -1,7 +1,7 @@
 """Identity tokens and the OIDC provider: keys, roles, scopes, assignments, clients and providers."""
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from strongroom_node.engines.identity.oidc import jws, store
 from strongroom_node.engines.identity.oidc.clients import CLIENT_TYPES
@@ -25,8 +25,6 @@ from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 from strongroom_node.takeover.errors import Obsolete, Omitted
-
-T = TypeVar("T", bound=OIDCRecord)
 
 _CONFIG: Final = Layout(Config, custom="issuer")
 Layout(SigningKey, custom="public private expires_at")
@@ -68,7 +66,7 @@ def convert_oidc(mount: HandbackMount) -> None:
     namespace.discard(*(f"oidc/{prefix}" for prefix in (GRANT_PREFIX, store.ROTATION_INDEX, store.CLIENT_IDS)))
 
 
-def _convert_table(
+def _convert_table[T: OIDCRecord](
     mount: HandbackMount,
     prefix: str,
     target_prefix: str,

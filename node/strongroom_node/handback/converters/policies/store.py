@@ -97,7 +97,7 @@ class _PolicyContext:
     def _has_secret(self, mount_path: str, name: str) -> bool:
         try:
             return _has_matching_key(self._mounts[mount_path].view, METADATA, name)
-        except (KeyInvalid, KeyTooLong):
+        except KeyInvalid, KeyTooLong:
             return False
 
     @cached_property

@@ -170,7 +170,7 @@ class EntityPasskeys:
 
     # --- inside a transaction ------------------------------------------------------------------------
 
-    def _use_proof(self, tx: Transaction, verifier: "_Verifier", proof: Proof, scope: ChallengeScope) -> None:
+    def _use_proof(self, tx: Transaction, verifier: _Verifier, proof: Proof, scope: ChallengeScope) -> None:
         if proof.invitation:
             self._use_invitation(tx, proof.invitation)
         elif proof.assertion:
@@ -188,7 +188,7 @@ class EntityPasskeys:
             raise FactorRejected("the invitation is wrong, used or expired")
         tx.delete(self._invitation_key)
 
-    def _use_assertion(self, tx: Transaction, verifier: "_Verifier", assertion: str, scope: ChallengeScope) -> None:
+    def _use_assertion(self, tx: Transaction, verifier: _Verifier, assertion: str, scope: ChallengeScope) -> None:
         passkey, challenge = verifier.verify_assertion(self.settings, assertion, self._read(tx), self._store.now())
         self._use_challenge(tx, challenge, scope)
         self._update(tx, passkey)

@@ -66,5 +66,5 @@ def verify_response(settings: PingIDSettings, body: bytes) -> Any:
     try:
         verified = jws.deserialize_compact(body, OctKey.import_key(settings.key), registry=_REGISTRY)
         return json.loads(verified.payload)
-    except (JoseError, ValueError, RecursionError):
+    except JoseError, ValueError, RecursionError:
         raise WebRequestFailed("failed to verify the signature of the PingID response") from None

@@ -280,5 +280,5 @@ def _parse_xml(body: bytes) -> ET.Element | None:
     try:
         text = body.decode()
         return None if "<!" in text else ET.fromstring(text)  # noqa: S314 - see above
-    except (UnicodeError, ET.ParseError):
+    except UnicodeError, ET.ParseError:
         return None

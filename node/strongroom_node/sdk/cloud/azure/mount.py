@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, Final, Generic, TypeVar
+from typing import Any, ClassVar, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -95,10 +95,7 @@ class AzureConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return data | self.schedule.describe() | {"identity_token_audience": "", "identity_token_ttl": 0}
 
 
-Config = TypeVar("Config", bound=AzureConfig)
-
-
-def _apply_fields(before: Config, request: Request, now: float) -> Config:
+def _apply_fields[Config: AzureConfig](before: Config, request: Request, now: float) -> Config:
     """Return the configuration with the request's fields applied. Raises BadRequest."""
     config = apply_request_fields(before, request, schedule=update_root_schedule(before.schedule, request, now))
     config = replace(config, client_secret=config.client_secret.strip())  # a file may add a trailing newline
@@ -114,7 +111,7 @@ def _apply_fields(before: Config, request: Request, now: float) -> Config:
     return config
 
 
-class AzureEngine(Engine, Generic[Config]):
+class AzureEngine[Config: AzureConfig](Engine):
     """A mount that calls Azure with the credentials in its configuration."""
 
     config_records: Records[Config]

@@ -11,7 +11,7 @@ import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 
 import msgspec
@@ -28,8 +28,6 @@ from strongroom_node.sdk.crypto.keys import load_private_key, validate_private_k
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebResponse
-
-T = TypeVar("T")
 
 IAM: Final = "https://iam.googleapis.com/v1"
 TOKEN_URL: Final = "https://oauth2.googleapis.com/token"
@@ -122,7 +120,7 @@ def _describe_syntax_error(text: str) -> str:
     except json.JSONDecodeError as error:
         if "{" in text:
             return f"the key file is not valid JSON at line {error.lineno}, column {error.colno}"
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     return "expected the content of a JSON key file, as in @key.json"
 
@@ -192,7 +190,7 @@ def build_api_url(base: str, *segments: str) -> str:
     return "/".join((base, *(quote(segment, safe="@") for segment in segments)))
 
 
-def convert_response(document: object, kind: type[T]) -> T:
+def convert_response[T](document: object, kind: type[T]) -> T:
     """Convert a response to a struct.
 
     A malformed response raises SystemUnreachable, not SystemRejected, because the call may have taken effect.

@@ -123,7 +123,7 @@ def parse_created_key(key: KeyResource) -> ServiceAccountKey:
     """Parse the key file in the response to a key's creation. Raises SystemUnreachable."""
     try:
         return parse_key_file(decode_base64(key.private_key_data).decode())
-    except (ValueError, BadRequest):
+    except ValueError, BadRequest:
         raise SystemUnreachable(f"GCP sent an invalid key file for the key {key.id}") from None
 
 

@@ -2,7 +2,7 @@
 
 import hashlib
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 import msgspec
 
@@ -62,9 +62,6 @@ class GCPConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     schedule: RootSchedule = RootSchedule()
 
 
-Config = TypeVar("Config", bound=GCPConfig)
-
-
 class GCPKeyChange(msgspec.Struct, frozen=True, kw_only=True):
     """The old and the new key of a root rotation."""
 
@@ -119,7 +116,7 @@ class GCPMount(Engine):
         """Return a service account's resource name at this mount's IAM endpoint; see `gcp_iam.locate_account`."""
         return gcp_iam.locate_account(email, default_project, self.iam_url)
 
-    async def write_config(
+    async def write_config[Config: GCPConfig](
         self, request: Request, default: Config, update: Callable[[Config], Config]
     ) -> Response | None:
         """Store the request's `CREDENTIAL_FIELDS`, and the result of `update`. `credentials=""` removes the key.

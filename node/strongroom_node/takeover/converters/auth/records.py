@@ -1,7 +1,7 @@
 """The conversion of records that correspond one to one: configurations, roles and policy mappings."""
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from strongroom_node.sdk.fields import Bool, Duration, Int, SignedDuration
 from strongroom_node.sdk.names.validation import validate_name
@@ -14,16 +14,14 @@ from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-T = TypeVar("T")
-
-Reader = Callable[[Item, JSONFields, Corrections], T]
+type Reader[T] = Callable[[Item, JSONFields, Corrections], T]
 """Builds and validates a Strongroom record from a record of the source cluster.
 
 The `Item` is the atomic conversion of that one record. Raises Omitted if the record cannot be converted.
 """
 
 
-def convert_config(
+def convert_config[T](
     mount: SourceMount, key: str, records: Records[T], read: Reader[T], mode: UpdateMode = "merge"
 ) -> None:
     """Convert the mount's configuration, if it has one.
@@ -35,7 +33,7 @@ def convert_config(
             records.put(item.tx, "", None, read(item, item.read_json(record), Corrections(mount, item, mode)))
 
 
-def convert_records(
+def convert_records[T](
     mount: SourceMount,
     prefix: str,
     path: str,
@@ -66,7 +64,7 @@ def convert_records(
             records.put(item.tx, key, None, read(item, fields, corrections))
 
 
-def apply_record(
+def apply_record[T](
     corrections: Corrections,
     fields: JSONFields,
     paths: Iterable[Path],

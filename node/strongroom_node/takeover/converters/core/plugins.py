@@ -111,7 +111,7 @@ def _hash_file(conversion: Conversion, name: str) -> str:
             return ""
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

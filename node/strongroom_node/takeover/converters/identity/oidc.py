@@ -5,7 +5,7 @@ raising `Obsolete` skips one that no client needs.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from strongroom_node.engines.identity.oidc import jws, store
 from strongroom_node.engines.identity.oidc.clients import CLIENT_TYPES
@@ -32,8 +32,6 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.go_json import decode_json
 from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Outcome
-
-T = TypeVar("T", bound=OIDCRecord)
 
 _PUBLIC_KEYS_PREFIX: Final = "oidc_tokens/public_keys/"
 _ROLES_PREFIX: Final = "oidc_tokens/roles/"
@@ -64,7 +62,7 @@ def convert(mount: SourceMount) -> None:
             item.report_change("the provider is omitted, so it allows no client")
 
 
-def _convert_table(
+def _convert_table[T: OIDCRecord](
     mount: SourceMount, prefix: str, table: Records[T], read: Callable[[SourceMount, Item, JSONFields], T]
 ) -> None:
     for record in mount.scan(prefix):
