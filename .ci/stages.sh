@@ -104,7 +104,6 @@ stage_package() {
 
 # Other Pythons and libraries, and the PKI linters and ACME clients, which take minutes to compile.
 stage_toolchains() {
-  in_sweep run_tests full-python
   in_sweep make full-newest
   in_sweep make full-pki
   is_postponed || run_tests full-acme

@@ -53,14 +53,6 @@ full-pki: $(READY) ## Run the PKI tests at full scale, with zlint and pkilint (n
 CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/ceremonies tests/node/http/server/test_tls.py \
   tests/node/sdk/crypto/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py \
   tests/node/server/diagnosis/test_key_exchange.py
-CONDA_VENV := $(VENV)/python-3.14
-
-.PHONY: full-python
-full-python: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on conda-forge's Python 3.14 (needs micromamba)
-	@python=$$(PYTHONPATH=tests $(BIN)/python -c 'from support.servers.conda import *; print(find_program("python-3.14", "python"))'); \
-	  $(MAKE) install VENV=$(CONDA_VENV) PYTHON="$$python"
-	@$(CONDA_VENV)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS)
-	@trap '$(MAKE) stop-demo' EXIT; $(CONDA_VENV)/bin/python demo/demo.py
 
 # The packaged interpreter and libraries, with the test tools added, and the checkout in place of Strongroom's wheel.
 PACKAGED := $(VENV)/packaged
@@ -76,11 +68,9 @@ full-packaged: $(READY) ## Run `make test`, or with CORE_ONLY=1 the core tests, 
 
 # The environment is created again for each run. The second installation lifts the limits that only a test tool sets,
 # and the third our own upper bounds.
-# Two tests and AWS's `pkcs7` signature need DSA, for as long as `cryptography` has it. Only tests use Authlib.
 NEWEST := $(VENV)/newest
 NEWEST_INSTALL := $(NEWEST)/bin/python -m pip install --quiet --root-user-action=ignore --no-compile
-NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -n $(WORKERS) --dist worksteal \
-  -W "ignore:DSA is deprecated" -W ignore::authlib.deprecate.AuthlibDeprecationWarning
+NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -n $(WORKERS) --dist worksteal
 
 .PHONY: full-newest
 full-newest: ## Test the newest libraries on the newest Python, with deprecation warnings as errors (needs micromamba)

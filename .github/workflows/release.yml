@@ -64,7 +64,7 @@ jobs:
             tests/portable
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/download-artifact@v5
         with:
           name: dist

@@ -55,7 +55,6 @@ async def unseal(node, recording):
 @asynccontextmanager
 async def open_data_directory(release, recording, directory):
     with tarfile.open(release / "data.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(directory)
     node = RaftNode(directory / "data", now=create_clock(recording), api_addr=recording["address"], node_id="one")
     await node.core.start()

@@ -25,7 +25,7 @@ def create_client_context(
     With `has_own_cas`, the system's CAs are not loaded, and the caller must load the CAs to trust.
     A `minimum_version` of None keeps the default of this Python.
 
-    `ssl.create_default_context` is not used: since Python 3.13 it rejects the certificates of many corporate CAs.
+    `ssl.create_default_context` is not used: it rejects the certificates of many corporate CAs.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if minimum_version is not None:

@@ -155,8 +155,7 @@ class _NodeID(str, Node):  # type: ignore[misc]  # the library has no types
 def _alias_attribute(name: str) -> property:
     """Create a property that maps a private pysyncobj name to one of our attributes.
 
-    Our name is the plain attribute, because it is read on the hot path of requests. In Python 3.11, each access to a
-    property written in Python costs a thousand CPU instructions.
+    Our name is the plain attribute, because it is read on the hot path of requests.
     """
     return property(attrgetter(name), lambda library, value: setattr(library, name, value))
 

@@ -249,7 +249,6 @@ class MTLSTransport:
             if now() >= self._rejected_until.get(peer, 0.0) and not self._is_dialing(peer):
                 hint = None if hint else self.address_hints.get(peer)
                 try:
-                    # Not `wait_for`: in Python 3.11 it loses a cancellation that arrives just as the call completes.
                     async with asyncio.timeout(timings.connect_timeout_seconds):
                         await self._dial(peer, hint)
                 except (OSError, TimeoutError, ValueError, CertificateInvalid) as error:

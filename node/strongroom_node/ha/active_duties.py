@@ -92,7 +92,6 @@ class ActiveDuties:
             elif not self.is_running and not await self._start_duties():
                 retry_delay = RETRY_SECONDS
             with suppress(TimeoutError):
-                # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a change.
                 async with asyncio.timeout(retry_delay):
                     await self._changed.wait()
 

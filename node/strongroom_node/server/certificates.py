@@ -163,7 +163,6 @@ class ListenerCertificateRenewer:
             if self._source is not None:
                 delays.append(await self._source.renew())
             with suppress(TimeoutError):
-                # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a SIGHUP.
                 async with asyncio.timeout(min(delays, default=CHECK_INTERVAL_SECONDS_MAX)):
                     await self._wake_event.wait()
             self._wake_event.clear()

@@ -43,7 +43,6 @@ class LogStream:
         yield b""  # start the response immediately
         while True:
             with suppress(TimeoutError):
-                # In Python 3.11, `wait_for` loses a cancellation that coincides with a new line.
                 async with asyncio.timeout(KEEPALIVE_INTERVAL_SECONDS):
                     await self._line_available.wait()
             self._line_available.clear()

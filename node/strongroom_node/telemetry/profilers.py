@@ -15,7 +15,6 @@ from types import CodeType, CoroutineType, FrameType
 from typing import Any, Final
 
 from strongroom_node.telemetry.pprof import Profile, Stack, StackFrame
-from strongroom_node.telemetry.thread_frames import inspect_thread_frames
 
 SAMPLE_INTERVAL_SECONDS: Final = 0.01
 """The sampling period, the same as in Go."""
@@ -63,15 +62,15 @@ def profile_cpu(duration_seconds: float, stop_event: threading.Event) -> Profile
     started_at = time.monotonic_ns()
     own_thread = threading.get_ident()
     while time.monotonic_ns() < started_at + duration_seconds * 1e9 and not stop_event.wait(SAMPLE_INTERVAL_SECONDS):
-        with inspect_thread_frames() as frames:
-            for thread in threading.enumerate():
-                cpu_time = _read_cpu_time(thread)
-                cpu_delta = cpu_time - previous_cpu_times.get(thread, cpu_time)
-                previous_cpu_times[thread] = cpu_time
-                if cpu_delta > 0 and thread.ident != own_thread and thread.ident in frames:
-                    stack = _capture_stack(frames[thread.ident])
-                    sample_counts[stack] += 1
-                    cpu_nanoseconds[stack] += cpu_delta
+        frames = sys._current_frames()  # noqa: SLF001 -- documented, despite its name
+        for thread in threading.enumerate():
+            cpu_time = _read_cpu_time(thread)
+            cpu_delta = cpu_time - previous_cpu_times.get(thread, cpu_time)
+            previous_cpu_times[thread] = cpu_time
+            if cpu_delta > 0 and thread.ident != own_thread and thread.ident in frames:
+                stack = _capture_stack(frames[thread.ident])
+                sample_counts[stack] += 1
+                cpu_nanoseconds[stack] += cpu_delta
     return Profile(
         (("samples", "count"), ("cpu", "nanoseconds")),
         {stack: (count, cpu_nanoseconds[stack]) for stack, count in sample_counts.items()},
@@ -89,8 +88,8 @@ def _read_cpu_time(thread: threading.Thread) -> int:
 
 
 def _capture_thread_stacks() -> dict[int, Stack]:
-    with inspect_thread_frames() as frames:
-        return {thread: _capture_stack(frame) for thread, frame in frames.items()}
+    frames = sys._current_frames()  # noqa: SLF001 -- documented, despite its name
+    return {thread: _capture_stack(frame) for thread, frame in frames.items()}
 
 
 def _capture_stack(frame: FrameType | None) -> Stack:

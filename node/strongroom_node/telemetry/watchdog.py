@@ -5,6 +5,7 @@ work to a request. A nearly idle loop has fewer heartbeats, so the first short s
 """
 
 import asyncio
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -16,7 +17,6 @@ from typing import Any, Final
 import structlog
 
 from strongroom_node.sdk.request import Request
-from strongroom_node.telemetry.thread_frames import inspect_thread_frames
 from strongroom_storage.aligned_timers import IDLE_INTERVAL_SECONDS, get_aligned_delay
 
 STALL_METRIC: Final = "runtime.loop.stall"
@@ -170,8 +170,8 @@ class StallWatchdog:
 
 def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[str, Any]:
     """Return log fields for what a loop's thread is doing. They omit variable values and path parameters."""
-    with inspect_thread_frames() as frames:
-        return _describe_frames(asyncio.current_task(loop), list(_walk_stack(frames.get(thread_id))))
+    frames = sys._current_frames()  # noqa: SLF001 -- documented, despite its name
+    return _describe_frames(asyncio.current_task(loop), list(_walk_stack(frames.get(thread_id))))
 
 
 def _describe_frames(task: asyncio.Task[Any] | None, frames: list[FrameType]) -> dict[str, Any]:

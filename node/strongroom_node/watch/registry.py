@@ -245,7 +245,6 @@ class WatchRegistry:
         try:
             while True:
                 with suppress(TimeoutError):
-                    # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
                     async with asyncio.timeout(get_aligned_delay(_STATE_POLL_INTERVAL_SECONDS)):
                         await self._has_new_writes.wait()
                 if self._watches:

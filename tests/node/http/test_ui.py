@@ -19,6 +19,7 @@ FILES = sorted(path for path in ui.DIRECTORY.rglob("*") if path.is_file() and pa
 MODULES = [f"/ui/{path.relative_to(ui.DIRECTORY)}" for path in FILES if path.suffix == ".js"]
 LOGIN_BYTES_MAX = 80_000
 PAGE_BYTES_MAX = 150_000
+KV_ROUTER = ui.DIRECTORY.resolve() / "pages/kv/index.js"  # loads one of its pages
 MISSING = ["/ui/absent.js", "/ui/app.css", "/ui/../version.py", "/ui/%2e%2e/version.py", "/ui/vault/../../v1/sys/init"]
 SHOWN_URLS = {
     "pages/connect/ci_providers.js": (
@@ -113,12 +114,13 @@ def test_every_page_and_mount_type_links_to_a_page_of_the_manual():
 
 def collect_imports(module, *, has_dynamic=False, loaded=frozenset()):
     """Return the files that a browser fetches for a module, excluding those that it has `loaded`."""
-    pattern = r'(?:from |import\()"(\.[^"]+)"' if has_dynamic else r'from "(\.[^"]+)"'
     files, pending = set(), [module]
     while pending:
         if (path := pending.pop()) not in files | loaded:
             files.add(path)
             if path.name not in {"registry.js", "connections.js"}:  # their dynamic imports are the other pages
+                is_dynamic = has_dynamic and path != KV_ROUTER
+                pattern = r'(?:from |import\()"(\.[^"]+)"' if is_dynamic else r'from "(\.[^"]+)"'
                 pending += [(path.parent / name).resolve() for name in re.findall(pattern, path.read_text())]
     return files
 
@@ -135,6 +137,8 @@ def test_ui_login_and_each_page_stay_within_their_gzipped_size_limits():
     counted = login | shell
     for path in (root / "pages").rglob("*.js"):
         page = collect_imports(path, has_dynamic=True, loaded=login)
+        if path.parent == KV_ROUTER.parent:
+            page |= collect_imports(KV_ROUTER, loaded=login)
         assert measure_gzipped(shell | page) <= PAGE_BYTES_MAX, path
         counted |= page
     assert counted == {path.resolve() for path in FILES}

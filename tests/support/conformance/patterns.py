@@ -1,10 +1,10 @@
 """Patterns: JSON values in which a matcher, such as `{"~": "uuid"}`, replaces each part that varies between runs."""
 
 import json
-import os
 import re
 import string
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from typing import Any
 
 FORMATS = {
@@ -43,7 +43,8 @@ def _infer_string_pattern(samples: Sequence[str], key: str) -> Any:
     if all(map(FORMATS["uuid"].fullmatch, samples)):
         return {"~": "uuid"}
     # Random characters may agree by chance, so a prefix ends with a separator, as `vault:v1:` does.
-    prefix = os.path.commonprefix(samples).rstrip(string.ascii_letters + string.digits)  # noqa: RUF071 -- not paths
+    columns = takewhile(lambda column: len(set(column)) == 1, zip(*samples, strict=False))
+    prefix = "".join(column[0] for column in columns).rstrip(string.ascii_letters + string.digits)
     if prefix.startswith("-----BEGIN"):
         prefix = prefix.splitlines(keepends=True)[0]
     return {"~": "str"} if key in TOKEN_KEYS or len(prefix) < PREFIX_LENGTH_MIN else {"~": "str", "prefix": prefix}

@@ -184,7 +184,7 @@ class OpenIDProvider:
             def exists_nonce(self, nonce, oauth_request):
                 return False
 
-            def resolve_client_private_key(self, client):
+            def resolve_signing_key(self, alg):
                 return provider.keys[-1]
 
             def get_client_algorithm(self, client):
@@ -207,7 +207,7 @@ class OpenIDProvider:
             provider.tokens[token["access_token"]] = _Token(token["scope"])
 
         server = AuthorizationServer(app, lambda name: _Client(provider) if name == CLIENT_ID else None, save)
-        server.register_grant(Grant, [Code(require_nonce=True), CodeChallenge(required=True)])
+        server.register_grant(Grant, [Code(require_nonce=True), CodeChallenge()])
         self._add_device_flow(app, server)
         protect = ResourceProtector()
         protect.register_token_validator(Bearer())

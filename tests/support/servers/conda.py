@@ -30,7 +30,6 @@ ENVIRONMENTS = {
     "valkey": ("valkey-server=9",),
     "postgresql-13": ("postgresql=13",),
     "postgresql-18": ("postgresql=18",),
-    "python-3.14": ("python=3.14", "pip"),
     "actionlint": ("actionlint=1.7",),
     "javascript": ("biome=2.4.10", "typescript=5.9.3"),
 }

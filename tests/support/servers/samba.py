@@ -4,7 +4,6 @@ Samba's ports and the paths of its modules are fixed. It therefore runs in its o
 the unpacked packages overlay `/usr`. A test joins the network namespace, and so does every process that it starts.
 """
 
-import ctypes
 import os
 import secrets
 import socket
@@ -32,7 +31,6 @@ NESTED_GROUPS_FILTER = "(&(objectClass=group)(member:1.2.840.113556.1.4.1941:={{
 LDAPS_PORT = 636
 LOCKOUT_THRESHOLD = 3
 START_SECONDS_MAX = 300.0
-CLONE_NEWNET = 0x40000000
 
 _SCRIPT = """
 set -e
@@ -75,11 +73,11 @@ class DomainController:
     def join_network(self) -> Iterator[None]:
         """Move this thread into the controller's network namespace."""
         with Path("/proc/thread-self/ns/net").open() as own, Path(f"/proc/{self._network.pid}/ns/net").open() as other:
-            _set_network(other.fileno())
+            os.setns(other.fileno(), os.CLONE_NEWNET)
             try:
                 yield
             finally:
-                _set_network(own.fileno())
+                os.setns(own.fileno(), os.CLONE_NEWNET)
 
     def start(self, *options: str) -> None:
         """Start or restart Samba with these `smb.conf` options. The first start provisions the domain."""
@@ -181,11 +179,6 @@ def running_samba() -> Iterator[DomainController]:
             yield controller
         finally:
             controller.close()
-
-
-def _set_network(descriptor: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET):  # `os.setns` needs Python 3.12
-        raise OSError(ctypes.get_errno(), "cannot join the network namespace")
 
 
 def _is_listening() -> bool:

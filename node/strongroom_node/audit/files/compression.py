@@ -11,7 +11,7 @@ from typing import IO, Any, Final
 MAGIC_BYTES: Final = 6
 _INPUT_BYTES: Final = 16 << 10
 _BUFFER_BYTES: Final = 8 << 10
-"""Each page of a search reads the first line of every file. The default of Python 3.14 is 128 KiB."""
+"""Each page of a search reads the first line of every file. Python's default is 128 KiB."""
 _XZ_MEMORY_BYTES_MAX: Final = 128 << 20
 """Twice what `xz -9` needs."""
 

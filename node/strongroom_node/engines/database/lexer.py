@@ -48,7 +48,7 @@ def _define_quoting(opening_quote: str, *, backslash_escapes_quote: bool = False
     parts.append(quote * 2)
     if opening_quote == "E'":
         parts.append(r"'[ \t\f]*+(?:--[^\n\r]*+)?[\n\r](?:\s|--[^\n\r]*+)*'")  # continued on the next line
-    body = re.compile(f"(?:{'|'.join(parts)})*", re.DOTALL)  # possessive groups are broken before Python 3.11.5
+    body = re.compile(f"(?:{'|'.join(parts)})*", re.DOTALL)
     return opening_quote, Quoting(body, has_backslash_escapes=backslash_escapes_quote or opening_quote.startswith("U&"))
 
 

@@ -1,6 +1,6 @@
 """Users that this mount created but that have no lease, after a snapshot restore or a forced revocation."""
 
-from os.path import commonprefix
+from itertools import takewhile
 from typing import Final
 
 from strongroom_node.engines.database.credentials import report_open_sessions
@@ -29,7 +29,8 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
     """
     template, now = database.config.username_template, engine.system.now()
     sample_usernames = [generate_username(template, database.plugin, sample, sample, now).name for sample in "abcdefgh"]
-    name_prefix = commonprefix(sample_usernames)  # noqa: RUF071  -- these are not paths
+    columns = zip(*sample_usernames, strict=False)
+    name_prefix = "".join(column[0] for column in takewhile(lambda column: len(set(column)) == 1, columns))
     async with database.open_write_session() as execute:  # `execute` runs operations on one database session
         marks = await execute(
             "list", lambda session: session.list_marked_users(engine.mark_prefix, name_prefix, USERS_MAX)

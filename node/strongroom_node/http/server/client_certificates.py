@@ -121,8 +121,7 @@ def get_peer_certificates(session: Any) -> tuple[bytes, ...]:
     """Return the DER certificates that the client of an `ssl.SSLObject` presented: the leaf, then its chain."""
     if session is None or session.getpeercert(binary_form=True) is None:
         return ()
-    # Public as `SSLObject.get_unverified_chain` from Python 3.13 on.
-    return tuple(certificate.public_bytes(_ssl.ENCODING_DER) for certificate in session._sslobj.get_unverified_chain())  # noqa: SLF001
+    return tuple(session.get_unverified_chain())
 
 
 def is_required_certificate_expired(session: ssl.SSLObject | None, now: float) -> bool:

@@ -111,7 +111,7 @@ def check_other_paths(config: ServerConfig) -> Iterator[Finding]:
 def _check_writable(component: str, directory: Path, *, may_be_missing: bool = False) -> Finding | None:
     existing = find_existing_ancestor(directory) if may_be_missing else directory
     repair = f"install -d -m 0750 -o USER_OF_THE_SERVER {directory}"
-    if not os.path.isdir(existing):  # noqa: PTH112 -- pathlib raises PermissionError before Python 3.14
+    if not existing.is_dir():
         return failure(component, f"{directory} does not exist", repair)
     return None if os.access(existing, os.W_OK | os.X_OK) else _report_unwritable(component, directory, repair)
 

@@ -1,6 +1,6 @@
 """Listeners and the cluster port negotiate X25519MLKEM768 where OpenSSL has it, and `operator diagnose` says so.
 
-Elsewhere the same handshakes select OpenSSL's first group. `make full AREA=python` runs this with a recent OpenSSL.
+Elsewhere the same handshakes select OpenSSL's first group.
 """
 
 import os

@@ -1,18 +1,14 @@
 """One Debian host of `network.py`: a container that has booted systemd."""
 
-import ctypes
 import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO
 
 from support.harness.polling import wait_for
 from support.servers.hosts.roots import SYSTEM_PATH
 from support.servers.hosts.shell import Shell
-
-_CLONE_NEWNET = 0x40000000
 
 
 class Host(Shell):
@@ -52,11 +48,11 @@ class Host(Shell):
     def entered_network(self) -> Iterator[None]:
         """Put the sockets, threads and processes that this thread creates in the host's network."""
         with Path("/proc/thread-self/ns/net").open() as own, Path(f"/proc/{self._init_pid}/ns/net").open() as other:
-            _enter_network(other)
+            os.setns(other, os.CLONE_NEWNET)
             try:
                 yield
             finally:
-                _enter_network(own)
+                os.setns(own, os.CLONE_NEWNET)
 
     def _find_new_init(self) -> str | None:
         try:
@@ -65,8 +61,3 @@ class Host(Shell):
         except OSError:
             return None
         return next((pid for pid, status in statuses.items() if "\t1\nNSpgid" in status), None)
-
-
-def _enter_network(namespace: IO[str]) -> None:
-    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET):  # `os.setns` needs Python 3.12
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

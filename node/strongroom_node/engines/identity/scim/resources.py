@@ -5,7 +5,7 @@ import importlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 import structlog
@@ -228,12 +228,11 @@ async def _await_offboarding(engine: IdentityEngine, entity_id: str) -> None:
 
 
 async def _parse_change(engine: IdentityEngine, request: Request, kind: Kind, state: Change | None) -> Change:
-    change: Change
     if state is not None and request.operation is Operation.PATCH:
         name, attributes = state.name, state.attributes
-        change = await call_parser(engine, lambda parser: parser.apply_patch(kind, name, attributes, request.data))
-        return change
-    change = await call_parser(engine, lambda parser: parser.parse_resource(kind, request.data))
+        patch = await call_parser(engine, lambda parser: parser.apply_patch(kind, name, attributes, request.data))
+        return cast("Change", patch)
+    change: Change = await call_parser(engine, lambda parser: parser.parse_resource(kind, request.data))
     # Responses show `active` even if the request omits it. The entity stays enabled or disabled then.
     return replace(change, attributes={"active": True, **change.attributes}) if kind == "user" else change
 

@@ -10,13 +10,8 @@ from typing import Annotated, Any, Final
 import scim2_models as models
 from pydantic import Field, ValidationError, field_validator, model_validator
 from scim2_models import CaseExact, ComplexAttribute, Context, Mutability, Reference
-from scim2_models.attributes import ExtensibleStringEnum
 
 from strongroom_node.engines.identity.scim.messages import Document
-
-# A patch copies the resource. Early releases of Python 3.11 copy an enum member by its name, which fails for a `type`
-# that is not canonical. One such email address would fail every later patch of its user, including a deactivation.
-ExtensibleStringEnum.__deepcopy__ = lambda self, _memo: self  # type: ignore[method-assign,assignment]  # as in 3.12
 
 
 class Email(models.Email):

@@ -3,7 +3,7 @@
 import ssl
 from typing import Any
 
-from aiobotocore.httpsession import AIOHTTPSession
+from aiobotocore.aiohttpsession import AIOHTTPSession
 from aiohttp import ClientSession
 
 from strongroom_node.sdk.web.transport import HEADER_BYTES_MAX
