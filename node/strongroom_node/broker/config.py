@@ -1,7 +1,7 @@
 """The `broker` block. An unknown, repeated or empty setting is an error, because ignoring it could widen access."""
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final
 
@@ -120,16 +120,6 @@ def decode_shared_config(block: hcl.Block) -> SharedBrokerConfig:
     )
 
 
-def list_service_warnings(services: Sequence[Service]) -> list[str]:
-    """Warn of each `host` that looks like an API's base URL. It stays exact, because that may be intended."""
-    return [
-        f'the host of the service "{service.name}" ends with "/", so it matches only that exact path; add a final * '
-        "to match the paths below it"
-        for service in services
-        if not service.pattern.is_prefix and service.pattern.path.endswith("/")
-    ]
-
-
 def _list_blocks(parent: hcl.ObjectValue, name: str, label_count: int) -> list[hcl.Block]:
     blocks = list(hcl.blocks(parent, name, label_count))
     invalid_positions = [item.position for item in parent.find_all(name) if not _has_only_objects(item.value)]
@@ -195,7 +185,11 @@ def _decode_host(settings: _Settings) -> tuple[Authority, PathPattern]:
         raise settings.build_error("host", "must be NAME[:PORT][/PATH], without a scheme or a wildcard in the name")
     if authority.ip_address is not None or _NUMBER.fullmatch(authority.host.rpartition(".")[2]):
         raise settings.build_error("host", "must have a name, because the broker's CA excludes IP addresses")
-    pattern = PathPattern("/" + rest.removesuffix("*"), is_prefix=rest.endswith("*") or not slash)
+    path = slash + rest
+    if path.endswith("/"):  # a copied base URL would send no key, and reading it as a prefix could widen access
+        raise settings.build_error("host", 'ends with "/": add * to match all paths below it, or $ for only that path')
+    path = path[:-1] if path.endswith(("*", "/$")) else path
+    pattern = PathPattern(path or "/", is_prefix=rest.endswith("*") or not slash)
     if "*" in pattern.path or "?" in pattern.path:
         raise settings.build_error("host", "may have a * only at its end, and no query")
     try:

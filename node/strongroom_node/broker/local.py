@@ -18,7 +18,7 @@ from strongroom_client.decoding import decode_document
 from strongroom_client.session import Session
 from strongroom_node.broker import server_api
 from strongroom_node.broker.caller import Caller, RequestRecord
-from strongroom_node.broker.config import Service, list_service_warnings, parse_local_config
+from strongroom_node.broker.config import Service, parse_local_config
 from strongroom_node.broker.dialer import connect, describe_error
 from strongroom_node.broker.errors import BrokerFailed, Cause, RelayFailed
 from strongroom_node.broker.headers import parse_proxy_password
@@ -55,10 +55,7 @@ async def open_broker(
         manifest = await remote.fetch_manifest()
         serve_tunnel = remote.serve_tunnel
     else:
-        services = _load_services(Path(source))
-        for warning in list_service_warnings(services):
-            warn(warning)
-        interceptor = await _create_interceptor(services, session)
+        interceptor = await _create_interceptor(_load_services(Path(source)), session)
         cleanup.callback(interceptor.close)
         manifest = interceptor.manifest
         serve_tunnel = interceptor.serve_tunnel

@@ -16,7 +16,6 @@ from support.broker.fakes import CompanyProxy, FakeAPI, build_response, create_c
 from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 
-from strongroom_node.agent.plan import load_plan
 from strongroom_node.broker import dialer, limits, remote
 from strongroom_node.broker.errors import BrokerFailed
 from strongroom_node.broker.manifest import PLACEHOLDER, Manifest
@@ -117,14 +116,6 @@ async def test_mistake_starts_nothing_and_is_named(bench, secret, more, message)
     with pytest.raises(BrokerFailed, match=message) as error:
         await bench.start_local(bench.service(more=more, secret=secret))
     assert "MARKED" not in str(error.value)
-
-
-@pytest.mark.parametrize(("path", "count"), [("/", 1), ("/v1/", 1), ("", 0), ("/v1/*", 0), ("/graphql", 0)])
-async def test_both_brokers_warn_of_a_host_with_a_final_slash(bench, path, count):
-    await bench.start_local(bench.service(path))
-    notices = load_plan(bench.configure_proxy(bench.service(path), address="127.0.0.1:8100")).notices
-    for warnings in (bench.notes, notices):
-        assert ['"api" ends with "/"' in str(warning) for warning in warnings] == [True] * count
 
 
 async def test_missing_file_library_or_temporary_directory_is_named(bench, tmp_path, monkeypatch):

@@ -62,13 +62,10 @@ def load_config(paths: Sequence[str], environ: Mapping[str, str], program: Progr
     return merger.finish()
 
 
-def _decode_broker(block: Block, collector: NoticeCollector) -> object:
-    from strongroom_node.broker import config  # noqa: PLC0415  -- most proxies have no broker
+def _decode_broker(block: Block, _collector: NoticeCollector) -> object:
+    from strongroom_node.broker.config import decode_shared_config  # noqa: PLC0415  -- most proxies have no broker
 
-    broker = config.decode_shared_config(block)
-    for warning in config.list_service_warnings(broker.services):
-        collector.warn(warning, block.position)
-    return broker
+    return decode_shared_config(block)
 
 
 class _Merger:
