@@ -54,7 +54,7 @@ class ChallengeLocator:
             return location
         for _ in range(CNAME_CHAIN_MAX + 1):
             target = await self._find_cname(name, location.provider)
-            if not target or await self._is_overridden_wildcard(name, location.provider, target):
+            if not target or await self._is_from_wildcard(name, location.provider, target):
                 return location
             if not _TARGET.fullmatch(target):
                 break
@@ -62,9 +62,12 @@ class ChallengeLocator:
             location = ChallengeLocation(find_provider(self._providers, identifier, target), target)
         return ChallengeLocation()
 
-    async def _is_overridden_wildcard(self, name: str, provider: str, target: str) -> bool:
-        """Return whether a CNAME comes from a wildcard record, which stops matching once the provider writes there."""
-        return bool(provider) and await self._find_cname(f"*.{name.partition('.')[2]}".rstrip("."), provider) == target
+    async def _is_from_wildcard(self, name: str, provider: str, target: str) -> bool:
+        """Return whether a CNAME comes from a wildcard record, which routes a domain's traffic and delegates nothing.
+
+        Following it would write at the name of a production host, and prove names that no caller controls.
+        """
+        return await self._find_cname(f"*.{name.partition('.')[2]}".rstrip("."), provider) == target
 
     async def _find_cname(self, name: str, provider: str) -> str:
         if (target := await self._clients.find_cname(provider, name)) is not None:

@@ -61,6 +61,19 @@ async def test_wildcard_cname_is_no_delegation(mount):
     assert list_updated_names(mount) == {f"_acme-challenge.{NAME}"}
 
 
+async def test_wildcard_cname_into_a_providers_zone_leaves_the_challenge_to_the_caller(mount):
+    await mount.call("update", PROVIDER, identifiers=TARGET)
+    mount.zone.cnames[f"*.{ZONE}"] = TARGET
+    assert (await mount.order())["order_status"] == "awaiting-challenge-fulfillment"
+    assert mount.zone.updates == []
+
+
+async def test_cname_is_read_from_the_resolver_if_the_providers_server_is_not_authoritative(mount):
+    mount.zone.is_authoritative = False
+    await mount.order()
+    assert mount.zone.resolved_names == [f"_acme-challenge.{NAME}"]
+
+
 @pytest.mark.parametrize(
     "target",
     [f"acme.{ZONE}", f"wwwacme.{ZONE}", NAME, f"_acme-challenge.{NAME}", rf"www\.acme.{ZONE}", f"*.acme.{ZONE}"],
