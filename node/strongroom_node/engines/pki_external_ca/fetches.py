@@ -15,6 +15,8 @@ from strongroom_storage.errors import LogBusy, WriteFenced
 REFRESH_SECONDS: Final = DAY_SECONDS
 WATCH_SECONDS: Final = 10 * DAY_SECONDS
 """How long a recorded fetch counts. It covers a weekly job, whose last fetch may not have been recorded."""
+WRITE_REJECTIONS: Final = (LogBusy, WriteFenced, TooManyRequests)
+"""A read must also work with a full disk, on a secondary site, and in a namespace that has reached its quota."""
 
 
 def is_renewed(role: Role, series: Series | None, order_id: str) -> bool:
@@ -37,8 +39,7 @@ async def record_fetch(engine: ExternalCAEngine, order: Order | None) -> None:
     fetch = Fetch(order_id=order.id, not_after=order.certificate.not_after, time=engine.system.now())
     if _is_recorded(FETCHES.get(engine.view, key), fetch):
         return
-    # The read must also work with a full disk, on a secondary site, and in a namespace that has reached its quota.
-    with suppress(LogBusy, WriteFenced, TooManyRequests):
+    with suppress(*WRITE_REJECTIONS):
         with engine.view.transaction() as tx:
             if ORDERS.get(tx, order.id) is not None and not _is_recorded(FETCHES.get(tx, key), fetch):
                 FETCHES.put(tx, key, None, fetch)

@@ -1,12 +1,13 @@
 """The tasks that follow a finished order: the renewal of its series, and its deletion."""
 
 import math
+from contextlib import suppress
 from typing import Final
 
 import structlog
 from msgspec.structs import replace
 
-from strongroom_node.engines.pki_external_ca import challenges, order_store, timing
+from strongroom_node.engines.pki_external_ca import challenges, fetches, order_store, timing
 from strongroom_node.engines.pki_external_ca.dns.delegation import find_manual_identifier
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
 from strongroom_node.engines.pki_external_ca.records import (
@@ -20,7 +21,7 @@ from strongroom_node.engines.pki_external_ca.records import (
     hash_names,
 )
 from strongroom_node.sdk.acme.limits import DAY_SECONDS, Delay
-from strongroom_node.sdk.acme.renewal_info import RenewalAdvice, poll_advice
+from strongroom_node.sdk.acme.renewal_info import POLL_SECONDS_MAX, RenewalAdvice, poll_advice
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -65,9 +66,24 @@ async def renew_series(engine: ExternalCAEngine, key: str) -> float | None:
     return now  # the series has changed
 
 
+async def resume_polls(engine: ExternalCAEngine, key: str, series: Series) -> None:
+    """Wake a task that 0.9.0 has scheduled for the renewal. It would miss the CA's revocations until then."""
+    now = engine.system.now()
+    task = engine.system.get_task(order_store.RENEWAL_TASK, key) if _is_poll_due(series, now) else None
+    if task is not None and task.at > now + POLL_SECONDS_MAX:
+        with suppress(*fetches.WRITE_REJECTIONS):
+            with engine.view.transaction() as tx:
+                engine.system.schedule(tx, order_store.RENEWAL_TASK, key, now)
+            await tx.commit()
+
+
+def _is_poll_due(series: Series, now: float) -> bool:
+    return not series.is_revoked and series.advice.is_poll_due(series.not_after, now)
+
+
 async def _poll_if_due(engine: ExternalCAEngine, series: Series, role: Role, now: float) -> RenewalAdvice:
-    is_due = not series.is_revoked and series.advice.is_poll_due(series.not_after, now)
-    if not is_due or (certificate := order_store.load_newest_certificate(engine.view, series)) is None:
+    certificate = order_store.load_newest_certificate(engine.view, series) if _is_poll_due(series, now) else None
+    if certificate is None:
         return series.advice
     _, client = await engine.load_client(role.acme_account_name)
     return await poll_advice(client, certificate, series.advice, now)

@@ -1,8 +1,13 @@
 """Renewals by the CA's renewal information (RFC 9773)."""
 
 import pytest
+from msgspec.structs import replace
 from support.fakes.public_ca.ca import DAY, build_problem
 from support.fakes.scripted_http import respond
+
+from strongroom_node.engines.pki_external_ca.order_store import RENEWAL_TASK
+from strongroom_node.engines.pki_external_ca.records import ORDERS, SERIES
+from strongroom_node.sdk.acme.renewal_info import RenewalAdvice
 
 HOUR = 3600
 
@@ -74,3 +79,28 @@ async def test_without_auto_renew_the_advice_orders_nothing(mount):
     revoke_at_the_ca(mount)
     await mount.run(DAY)
     assert len(mount.ca.orders) == 1
+
+
+async def test_series_that_the_previous_release_scheduled_is_polled_once_it_is_read(mount):
+    engine = mount.engine
+    key = ORDERS.get(engine.view, (await mount.read_cached())["order_id"]).series_key
+    with engine.view.transaction() as tx:
+        SERIES.put(tx, key, None, replace(SERIES.get(tx, key), advice=RenewalAdvice()))
+        engine.system.schedule(tx, RENEWAL_TASK, key, mount.node.time + 60 * DAY)
+    await tx.commit()
+    revoke_at_the_ca(mount)
+    await mount.read_cached()
+    index = mount.node.core.store.applied_index
+    await mount.read_cached()
+    assert mount.node.core.store.applied_index == index
+    await mount.run(60)
+    assert len(mount.ca.certificates) == 2
+
+
+async def test_read_writes_nothing_if_the_ca_has_no_renewal_information(mount):
+    mount.ca.has_renewal_info = False
+    await mount.order()
+    await mount.run(2 * DAY)
+    index = mount.node.core.store.applied_index
+    await mount.read_cached()
+    assert mount.node.core.store.applied_index == index

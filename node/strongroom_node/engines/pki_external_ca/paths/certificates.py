@@ -6,7 +6,7 @@ from typing import Any, Final
 from cryptography.hazmat.primitives import serialization
 from msgspec.structs import replace
 
-from strongroom_node.engines.pki_external_ca import fetches, names, order_store
+from strongroom_node.engines.pki_external_ca import fetches, names, order_store, renewal
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, get_entity_id
 from strongroom_node.engines.pki_external_ca.paths.orders import (
     ORDER_FIELDS,
@@ -111,6 +111,7 @@ def _read_validity_min(request: Request) -> tuple[float, float]:
 async def _record_cached_read(engine: ExternalCAEngine, role: Role, key: str) -> None:
     """Record the read even if it will find nothing, because the certificate is revoked or its series has expired."""
     if (series := SERIES.get(engine.view, key)) is not None:
+        await renewal.resume_polls(engine, key, series)
         if not fetches.is_renewed(role, series, series.order_ids[0]):
             await fetches.record_fetch(engine, ORDERS.get(engine.view, series.order_ids[0]))
     elif (fetch := FETCHES.get(engine.view, key)) is not None:
