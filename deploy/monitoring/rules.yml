@@ -252,7 +252,7 @@ groups:
         annotations: {summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomCertificateEnds.md}
       - alert: StrongroomCertificateEnds
         expr: |-
-          vault_problems{code=~"certificate_expiring|certificate_invalid"} > 0
+          vault_problems{code=~"certificate_expiring|certificate_not_renewed|certificate_invalid"} > 0
           unless on (job, instance) ALERTS{alertname="StrongroomCertificateEnds", alertstate="firing", origin!="problems"}
         for: 11m
         labels: {severity: warning, origin: problems}

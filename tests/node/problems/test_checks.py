@@ -308,6 +308,19 @@ async def test_certificate_problem_has_the_last_renewal_error(ends_days, has_con
         assert problem["summary"].endswith(": the CA is down")
 
 
+@pytest.mark.parametrize(("ends_days", "code"), [(80, "certificate_not_renewed"), (10, "certificate_expiring")])
+async def test_renewal_error_that_lasts_is_reported_long_before_the_expiry(ends_days, code):
+    host = HostServices(
+        list_certificates=lambda: [("api", START - 90 * DAY, START + ends_days * DAY)],
+        list_renewal_errors=lambda: {"api": "the CA is down"},
+    )
+    async with running_node(host=host) as node:
+        assert await read_problems(node.core, "certificate_not_renewed") == []
+        node.time += 900
+        (problem,) = await read_problems(node.core)
+        assert (problem["code"], problem["summary"].endswith(": the CA is down")) == (code, True)
+
+
 async def test_failing_seals_are_reported(tmp_path):
     seals = [FakeKMS("main"), FakeKMS("other")]
     async with running_raft_node(tmp_path, seal=combine_seals(*seals)) as node:

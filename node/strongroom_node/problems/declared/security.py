@@ -88,6 +88,15 @@ CERTIFICATE_EXPIRING: Final = ProblemType(
     threshold=14 * DAY_SECONDS,
 )
 
+CERTIFICATE_NOT_RENEWED: Final = ProblemType(
+    "certificate_not_renewed",
+    "warning",
+    "The ACME certificate of the listener {subject} was not renewed",
+    f"Remove the cause of the error, and run {commands.RELOAD}. The node retries within the CA's rate limits.",
+    CERTIFICATE_EXPIRING.alert,
+    delay_seconds=900,  # a failed order is repeated after five minutes
+)
+
 CERTIFICATE_UNTRUSTED: Final = ProblemType(
     "certificate_untrusted",
     "warning",

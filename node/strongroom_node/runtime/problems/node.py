@@ -161,7 +161,7 @@ def check_audit_devices(core: Core, find_file_error: Callable[[DeviceDelivery], 
 
 
 def check_certificates(core: Core) -> Iterator[Problem]:
-    """Report the listeners' certificates that expire soon. A short-lived one is renewed before its last quarter."""
+    """Report the listeners' certificates that expire soon, or whose renewal fails, as after a revocation."""
     now = core.now()
     is_invalid = Condition.CERTIFICATE_INVALID in core.store.conditions.read()
     renewal_errors = core.host.list_renewal_errors()
@@ -174,6 +174,8 @@ def check_certificates(core: Core) -> Iterator[Problem]:
         elif now > not_after and not is_invalid:  # the condition covers only the listener for clients
             detail = f"{listener}: {reason}" if reason else listener
             yield security.CERTIFICATE_INVALID.report(detail, subject=listener, since=not_after)
+        elif reason and now <= not_after:
+            yield security.CERTIFICATE_NOT_RENEWED.report(reason, subject=listener)
     if error := core.host.get_certificate_error():
         yield security.CERTIFICATE_UNTRUSTED.report(error)
 

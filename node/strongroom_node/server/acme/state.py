@@ -89,11 +89,14 @@ class OrderState(msgspec.Struct, frozen=True, kw_only=True):
         return is_allowed and self.advice.is_poll_due(certificate.not_valid_after_utc.timestamp(), now)
 
     def describe_error(self, now: float) -> str:
-        """Return the last error with the time of the next attempt, or an empty string."""
-        if not self.error or self.allowed_at <= now:
-            return self.error
-        retry_time = datetime.fromtimestamp(self.allowed_at, UTC)
-        return f"the next ACME attempt is at {retry_time:%Y-%m-%dT%H:%M:%SZ}; {self.error}"
+        """Return why the certificate needs attention, with the time of the next attempt, or an empty string."""
+        reasons = []
+        if 0 < self.advice.window_end <= now:
+            reasons.append("the certificate is past the CA's renewal window, so it may be revoked")
+        if self.error and now < self.allowed_at:
+            retry_time = datetime.fromtimestamp(self.allowed_at, UTC)
+            reasons.append(f"the next ACME attempt is at {retry_time:%Y-%m-%dT%H:%M:%SZ}")
+        return "; ".join(filter(None, (*reasons, self.error)))
 
 
 def count_attempt(state: OrderState, key: bytes, now: float) -> OrderState:

@@ -45,3 +45,13 @@ async def test_failing_renewal_information_neither_is_an_error_nor_prevents_the_
     node.ca.now.advance(62 * DAY)
     await node.check(3)
     assert node.certificate == node.ca.certificates[1]
+
+
+async def test_revoked_certificate_whose_replacement_must_wait_is_an_error_until_it_is_replaced(node):
+    assert node.error == ""
+    node.ca.revoked[node.certificate.serial_number] = 1
+    await node.check(2, seconds=7 * HOUR)
+    assert node.error == "the certificate is past the CA's renewal window, so it may be revoked"
+    node.ca.now.advance(DAY)
+    await node.check(3)
+    assert (node.certificate, node.error) == (node.ca.certificates[1], "")
