@@ -116,6 +116,24 @@ def test_return_to_a_time_moves_secrets_back(tab, api, selected):
     assert api.read(f"{mount}/data/old/a")["data"] == {"k": "v"}
 
 
+def test_return_to_a_time_reverts_no_write_that_its_plan_did_not_show(tab, api):
+    mount = create_secrets(api, "app/a", "app/b")
+    time = mark_time(tab)
+    api.write(f"{mount}/data/app/a", data={"k": "mistake"})
+    dialog = start_action(tab, f"{mount}/", "Return to a time", "app/")
+    dialog.get_by_label("Time", exact=True).fill(time)
+    tab.click("Show plan")
+    expect(dialog).to_contain_text(f"{mount}/app/a")
+    api.write(f"{mount}/data/app/b", data={"k": "theirs"})
+    tab.click("Apply")
+    expect(dialog).to_contain_text("was changed in the meantime")
+    assert [api.read(f"{mount}/data/app/{name}")["data"]["k"] for name in "ab"] == ["mistake", "theirs"]
+    tab.click("Show plan")
+    expect(dialog).to_contain_text(f"{mount}/app/b")
+    tab.click("Apply")
+    tab.expect_status("Returned 2 secrets")
+
+
 def test_trash_undeletes_a_selection(tab, api):
     mount = create_secrets(api, "a", "b", "c")
     for name in "abc":

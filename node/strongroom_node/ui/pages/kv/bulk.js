@@ -6,6 +6,7 @@ import { Button, Field, focus, Notice } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
+import { isEqual } from "../../diff.js";
 import { formatNames, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
@@ -182,10 +183,18 @@ export function describeChange({ restored_from: source, action, version, new_ver
 
 const isBelow = (path, parent) => (parent.endsWith("/") ? path.startsWith(parent) : path === parent);
 
+const planUndo = (path, to) => write("sys/undo", { path, to, dry_run: true }, null, OWN_WARNINGS);
+
+// `sys/undo` plans again when it runs, so it would also revert what a colleague has written since the plan was shown.
+async function requireSamePlan({ path, changes }, to) {
+	if (!isEqual((await planUndo(path, to)).data.changes, changes))
+		throw new Error(`Not applied: ${path} was changed in the meantime. Show the plan again.`);
+}
+
 // `sys/undo` names the secrets that were moved, but only `sys/move` may return them.
 async function planReturn(items, to) {
 	const bodies = [];
-	const addPlan = async (path) => bodies.push(await write("sys/undo", { path, to, dry_run: true }, null, OWN_WARNINGS));
+	const addPlan = async (path) => bodies.push(await planUndo(path, to));
 	for (const { path } of items) await addPlan(path);
 	const origins = new Map(bodies.flatMap(({ data }) => data.moves ?? []).map((row) => [row.path, row.original_path]));
 	const moves = [];
@@ -222,10 +231,11 @@ export function confirmReturn(/** @type {{path: string}[]} */ items, value = for
 		const view = () => [
 			isBlocked && Notice("danger", "This cannot be done completely. Select less, or use strongroom kv undo -partial."),
 			moves.length > 0 && Readers(moves),
-			rows.length ? PlanTable(rows) : h("p", null, "Nothing has changed since then."),
+			rows.length ? PlanTable(rows) : h("p", null, "Nothing in the selection has changed since then."),
 			warnings.map((warning) => h("p", { class: "help" }, `Note: ${warning}.`)),
 		];
 		async function run() {
+			for (const shown of plans) await requireSamePlan(shown, to);
 			const returned = new Set(moves.map(({ path }) => path));
 			await createBatch().run(plans, async ({ path }) => {
 				for (const change of (await write("sys/undo", { path, to })).data.changes) returned.add(change.path);
