@@ -4,33 +4,17 @@ import { loadCapabilities, read, write } from "../../api.js";
 import { loadDocument } from "../../catalog.js";
 import { Button } from "../../components/basics.js";
 import { confirmDeletion } from "../../components/deletion.js";
-import { confirmAction } from "../../components/dialog.js";
 import { createForm } from "../../components/form.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Record } from "../../components/record.js";
 import { announce } from "../../components/status.js";
-import { isObject } from "../../diff.js";
-import { mergeObjects } from "../../merge.js";
+import { createRebase } from "../../merge.js";
 import { describeMount } from "../../openapi.js";
 import { h } from "../../render.js";
 import { navigate, reload } from "../../router.js";
 import { offerRevert } from "../../undo.js";
-import { describeConflicts } from "./review.js";
 import { describeHeader } from "./secret.js";
 import { loadPermissions } from "./store.js";
-
-// A write changes only the fields that it names, but replaces the whole custom metadata.
-function mergeSettings(base, changes, current) {
-	const results = Object.entries(changes).map(([name, value]) => {
-		if (!isObject(value)) return mergeObjects({ [name]: base[name] }, { [name]: value }, { [name]: current[name] });
-		const { merged, conflicts } = mergeObjects(base[name], value, current[name]);
-		return { merged: { [name]: merged }, conflicts };
-	});
-	return {
-		body: Object.assign({}, ...results.map(({ merged }) => merged)),
-		conflicts: results.flatMap(({ conflicts }) => conflicts),
-	};
-}
 
 // Return `{view, requests}` for the settings at `path`, or null if there are none.
 async function openSettings(page, { template, path, name, canUpdate }) {
@@ -43,14 +27,10 @@ async function openSettings(page, { template, path, name, canUpdate }) {
 		return data && Object.fromEntries(fields.map((field) => [field.name, data[field.name] ?? {}]));
 	}
 	const values = await readValues();
-	async function submit(changes) {
-		const current = await readValues();
-		if (!current) throw new Error(`Not saved: ${name} was deleted in the meantime.`);
-		const { body, conflicts } = mergeSettings(values, changes, current);
-		const run = () => write(path, body);
-		const question = { title: "Replace the other change?", text: describeConflicts(conflicts), action: "Save", run };
-		if (!conflicts.length) await run();
-		else if (!(await confirmAction(question))) throw new Error("Not saved.");
+	const rebase = createRebase({ name, base: values, read: readValues, fields });
+	async function submit(edited) {
+		const { changes, current } = await rebase(edited);
+		await write(path, changes);
 		await offerRevert({
 			name,
 			path: page.path,
@@ -58,7 +38,7 @@ async function openSettings(page, { template, path, name, canUpdate }) {
 			text: `Saved ${name}.`,
 			effect: "Undo restores the previous settings.",
 			read: readValues,
-			revert: () => write(path, Object.fromEntries(Object.keys(body).map((key) => [key, current[key]]))),
+			revert: () => write(path, Object.fromEntries(Object.keys(changes).map((key) => [key, current[key]]))),
 		});
 		reload();
 	}
