@@ -187,9 +187,14 @@ function decodeResponse(request, response, text) {
 	throw error;
 }
 
-/** Return the `data` of a path, or null if it does not exist. See `send` for `isPreview`. */
-export async function read(path, query, signal, { isPreview = false, namespace = currentNamespace() } = {}) {
-	const body = await send({ method: "GET", path, query, signal, isPreview, namespace });
+/** Return the `data` of a path, or null if it does not exist. See `send` for the options. */
+export async function read(
+	path,
+	query,
+	signal,
+	{ isPreview = false, ownWarnings = null, namespace = currentNamespace() } = {},
+) {
+	const body = await send({ method: "GET", path, query, signal, isPreview, ownWarnings, namespace });
 	return body && (body.data ?? body);
 }
 

@@ -89,6 +89,27 @@ def test_verified_snapshot_is_not_green_while_the_server_cannot_confirm_a_recove
     expect(find_row(tab, name)).to_contain_text(f"Not confirmed{problem}")
 
 
+def test_failed_retention_is_shown_once_and_beside_its_schedule(tab, cluster, api, name):
+    status = wait_until_recoverable(cluster, api, name) | {"last_retention_error": "access denied"}
+    response = {"data": status, "warnings": ["expired backups were not deleted: access denied"]}
+    tab.page.route(f"**/status/{name}", lambda route: route.fulfill(json=response))
+    tab.go(PAGE)
+    expect(tab.page.locator("section", has_text="Disaster recovery")).to_contain_text("not deleted: access denied")
+    expect(tab.page.get_by_text("access denied")).to_have_count(1)
+
+
+def test_active_node_of_the_previous_release_has_its_errors_shown_and_its_snapshot_downloaded(tab, cluster, api, name):
+    api.write(f"{PAGE}config/{name}", archive_log=True)
+    status = wait_until_recoverable(cluster, api, name) | {"last_snapshot_error": "the disk is full"}
+    del status["result"], status["problems"]
+    tab.page.route(f"**/status/{name}", lambda route: route.fulfill(json={"data": status}))
+    tab.go(PAGE)
+    expect(find_row(tab, name)).to_contain_text(re.compile("Not confirmed.*operator backup status.*the disk is full"))
+    with tab.page.expect_download():
+        tab.click("Back up now")
+    tab.expect_status("Downloaded and verified")
+
+
 def test_edit_of_a_schedule_keeps_a_colleagues_change_across_a_failover(tab, cluster, api, name):
     tab.go(PAGE)
     tab.click(f"Edit {name}")

@@ -18,13 +18,17 @@ const TITLE = "Backups and drills";
 const POLL_INTERVAL_MS = 10_000; // every poll adds entries to the audit log
 const PENDING_INTERVAL_MS = 1000; // while a snapshot is being saved or verified
 
+// `Recovery` shows it beside its schedule, also when a poll finds it.
+const RETENTION_WARNING = /^expired backups were not deleted.*/s;
+
 async function load(signal, options = {}) {
 	const { keys } = await list(CONFIG, {}, signal, options);
 	const can = await loadCapabilities([
 		...[DRILL, DRILL_KEY, RECOVERY_DRILL, MARKER, SNAPSHOT, VERIFY, FORCE, NEW_SCHEDULE],
 		...keys.flatMap((name) => [CONFIG + name, STATUS + name]),
 	]);
-	const readIfAllowed = (path) => (can(path, "read", "sudo") ? read(path, {}, signal, options) : null);
+	const readIfAllowed = (path) =>
+		can(path, "read", "sudo") ? read(path, {}, signal, { ...options, ownWarnings: RETENTION_WARNING }) : null;
 	const [leader, drill, recoveryDrill, seals, ...schedules] = await Promise.all([
 		read("sys/leader", {}, signal),
 		hasEndpoint(DRILL) && readIfAllowed(DRILL),

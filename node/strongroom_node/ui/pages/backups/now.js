@@ -11,7 +11,8 @@ export const MARKER = `${RECOVERY_DRILL}/marker`;
 const POLL_INTERVAL_MS = 1000;
 const WAIT_MS = 120_000; // the CLI's default
 
-const listArchives = ({ schedules }) => schedules.filter(({ config, status }) => config?.archive_log && status);
+// The previous release sends no `result`, so its archives could never be confirmed.
+const listArchives = ({ schedules }) => schedules.filter(({ config, status }) => config?.archive_log && status?.result);
 
 /** Write a marker, and wait until each log archive has it, and thus every earlier write. */
 async function updateArchives(state, signal) {

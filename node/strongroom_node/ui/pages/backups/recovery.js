@@ -39,6 +39,7 @@ function Period({ name, config, status }) {
 		],
 		!config.archive_log && Help("Only the times of its snapshots, because it does not archive the log."),
 		status.last_defect && Help("The last defect was found ", Time(status.last_defect_time), `: ${status.last_defect}`),
+		status.last_retention_error && Help(`Expired backups were not deleted: ${status.last_retention_error}`),
 		status.last_gap_time && Help("The log had a gap ", Time(status.last_gap_time), "."),
 		status.recovery_command && CodeBlock(status.recovery_command, "command"),
 	);

@@ -28,6 +28,7 @@ const RESULTS = {
 	unknown: ["warning", "Not confirmed"],
 	bad: ["danger", "Not recoverable"],
 };
+const NO_VERDICT = "The active node runs the previous release. Run strongroom operator backup status for the result.";
 
 /** Return whether a schedule's status is about to change: a snapshot is being saved, verified or listed. */
 export const isPending = ({ status }) =>
@@ -48,10 +49,11 @@ export function Verdict({ result }) {
 
 function Result({ status }) {
 	if (!status) return Muted("Your token may not read the status.");
+	const problems = status.problems ?? [NO_VERDICT, status.last_snapshot_error, status.recovery_error].filter(Boolean);
 	return [
 		Verdict(status),
 		status.snapshot_start && [" ", Badge("info", "Saving")],
-		status.problems?.map((problem) => h("p", { class: "help" }, formatTimesIn(problem))),
+		problems.map((problem) => h("p", { class: "help" }, formatTimesIn(problem))),
 	];
 }
 
