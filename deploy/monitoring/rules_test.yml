@@ -275,7 +275,7 @@ tests:
         alertname: StrongroomOnHold
         exp_alerts:
           - exp_labels: {job: strongroom, severity: warning}
-            exp_annotations: {summary: "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
+            exp_annotations: {summary: "the cluster is still on hold: expired credentials are not revoked, and backups are paused", runbook: runbooks/StrongroomOnHold.md}
       - {eval_time: 75m, alertname: StrongroomOnHold, exp_alerts: []}
   - interval: 1m
     input_series:
@@ -473,7 +473,7 @@ tests:
         alertname: StrongroomDatabaseSplit
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", code: "database_split", severity: critical}
-            exp_annotations: {summary: "the nodes use two database servers", runbook: runbooks/StrongroomDatabaseSplit.md}
+            exp_annotations: {summary: "a database server other than the primary accepts writes", runbook: runbooks/StrongroomDatabaseSplit.md}
   - interval: 1m
     input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_full", severity="critical"}', values: '1x70'}
