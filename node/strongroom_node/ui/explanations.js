@@ -9,10 +9,7 @@ const FACTOR_ERRORS = [
 		/MFA secret for method name .* not present/,
 		"You have not set up an authenticator app for this method. Ask an administrator to enroll you.",
 	],
-	[
-		/MFA credentials not supplied or incorrect/,
-		"This passcode is incorrect. Enter the one that your app shows now.",
-	],
+	[/MFA credentials not supplied or incorrect/, "This passcode is incorrect. Enter the one that your app shows now."],
 ];
 
 /** Return the message for a second factor that the server has rejected. */
