@@ -4,10 +4,12 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from enum import StrEnum
+from itertools import islice, product
 from typing import Any, Final
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
+from strongroom_node.policy.patterns.matching import is_segment_pattern
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.query import Query, add_equivalent_conditions, find_blocking_equivalent
 from strongroom_node.policy.rules import ControlGroup, PathRule, Policy
@@ -17,6 +19,8 @@ _TEMPLATE: Final = re.compile(r"\{\{[^{}]*\}\}")
 _WILDCARD: Final = re.compile(r"(?<![^/])\+(?![^/])|\*$")
 _ANY_NAME: Final = "\x00"
 """Stands for the value of a template or a wildcard. No rule names it."""
+_OVERLAPS_MAX: Final = 1000
+"""Pairs of a changed and a conditional pattern that are compared. An edit of 10 rules can overlap 100 others."""
 _OPERATIONS: Final = tuple(map(Operation, ("read", "list", "scan", "create", "update", "patch", "delete")))
 
 
@@ -110,13 +114,31 @@ def list_lifted_conditions(before: Policy, after: Policy, now: float) -> dict[st
     if not any(rule.has_conditions for rule in before.rules):
         return {}
     old, new = (compile_policies([_fill_templates(policy)], now) for policy in (before, after))
+    probes = {pattern: {pattern} for pattern in sorted(list_changed_patterns([before], [after]))}
+    # `a/prod/*` takes precedence over `a/+/db`, although neither contains the other.
+    conditional = [rule.path for rule in before.rules if rule.has_conditions and is_segment_pattern(rule.path)]
+    for pattern, other in islice(product(filter(_WILDCARD.search, probes), conditional), _OVERLAPS_MAX):
+        probes[pattern].add(_narrow_pattern(pattern, other))
     lifted = {}
-    for pattern in sorted(list_changed_patterns([before], [after])):
-        path = _WILDCARD.sub(_ANY_NAME, _TEMPLATE.sub(_ANY_NAME, pattern))
-        names = {name for operation in _OPERATIONS for name in _compare_conditions(old, new, operation, path)}
+    for pattern, narrowed in probes.items():
+        paths = (_WILDCARD.sub(_ANY_NAME, _TEMPLATE.sub(_ANY_NAME, each)) for each in narrowed)
+        names = {name for request in product(_OPERATIONS, paths) for name in _compare_conditions(old, new, *request)}
         if names:
             lifted[pattern] = sorted(names, key=str.lower)
     return lifted
+
+
+def _narrow_pattern(pattern: str, other: str) -> str:
+    """Return a pattern whose wildcards are replaced with the segments that `other` has in their place."""
+    segments, others = pattern.split("/"), other.split("/")
+    for index, (segment, replacement) in enumerate(zip(segments, others, strict=False)):
+        if segment == "+":
+            segments[index] = replacement
+    last = len(segments) - 1
+    if pattern.endswith("*") and last < len(others):
+        prefix = segments[last][:-1]
+        segments[last:] = [others[last] if others[last].startswith(prefix) else prefix + _ANY_NAME, *others[last + 1 :]]
+    return "/".join(segments)
 
 
 def _fill_templates(policy: Policy) -> Policy:

@@ -76,6 +76,7 @@ async def test_policy_try_reports_an_added_or_removed_condition(node, before, af
 
 
 OWN_FOLDER = rule("secret/{{identity.entity.name}}/*", "read", extra=GROUP)
+EACH_DB = rule("secret/+/+/db", "read", extra=GROUP)
 
 
 @pytest.mark.parametrize(
@@ -86,6 +87,20 @@ OWN_FOLDER = rule("secret/{{identity.entity.name}}/*", "read", extra=GROUP)
         (MFA, PLAIN, {"secret/*": ["MFA"]}),
         (APPROVED, "", {"secret/*": ["approval"]}),
         (OWN_FOLDER, "", {"secret/{{identity.entity.name}}/*": ["approval"]}),
+        *(
+            (EACH_DB, EACH_DB + rule(pattern, "read"), {pattern: ["approval"]})
+            for pattern in (
+                "secret/data/prod/*",
+                "secret/data/*",
+                "secret/data/pr*",
+                "secret/data/prod/d*",
+                "secret/data/prod/+",
+            )
+        ),
+        *(
+            (EACH_DB, EACH_DB + rule(pattern, "read"), {})
+            for pattern in ("secret/*", "secret/data/prod/x*", "secret/data/+")
+        ),
         (APPROVED, APPROVED + rule(PATH, "read", extra=GROUP), {}),
         (APPROVED, APPROVED + rule(PATH, "deny"), {}),
         (APPROVED, APPROVED + rule("secret/*", "delete"), {}),
