@@ -123,7 +123,8 @@ def test_edit_of_a_schedule_keeps_a_colleagues_change_across_a_failover(tab, clu
 
 
 @pytest.mark.parametrize(
-    ("method", "message", "retain"), [("POST", "retain is now 9", 9), ("DELETE", "was deleted in the meantime", None)]
+    ("method", "message", "retain"),
+    [("POST", "“Snapshots to retain” is now “9”", 9), ("DELETE", "was deleted in the meantime", None)],
 )
 def test_edit_of_a_schedule_is_rejected_if_it_would_undo_a_colleagues_change(tab, api, name, method, message, retain):
     tab.go(PAGE)
@@ -133,6 +134,22 @@ def test_edit_of_a_schedule_is_rejected_if_it_would_undo_a_colleagues_change(tab
     tab.click("Save schedule")
     expect(tab.page.get_by_role("alert")).to_contain_text(message)
     assert (api.read(f"{PAGE}config/{name}") or {}).get("retain") == retain
+    if retain:
+        tab.click("Overwrite with my value")
+        tab.expect_status("Saved the schedule")
+        assert api.read(f"{PAGE}config/{name}")["retain"] == 5
+
+
+def test_edit_of_a_destination_is_not_written_onto_a_colleagues_other_storage(tab, api, name):
+    tab.go(PAGE)
+    tab.click(f"Edit {name}")
+    tab.page.get_by_label("Space limit").fill("2GB")
+    stored = api.read(f"{PAGE}config/{name}")
+    url = f"**/config/{name}"
+    tab.page.route(url, lambda route: route.fulfill(json={"data": stored | {"storage_type": "aws-s3"}}))
+    tab.click("Save schedule")
+    expect(tab.page.get_by_role("alert")).to_contain_text("got another storage in the meantime")
+    tab.page.unroute(url)
 
 
 def test_back_up_now_downloads_a_snapshot_or_updates_the_log_archive(tab, cluster, api, name):

@@ -9,7 +9,7 @@ import { Empty, Section, Time } from "../../components/page.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { formatSpan, formatTimesIn, pluralize } from "../../format.js";
-import { mergeObjects } from "../../merge.js";
+import { createRebase, selectChanges } from "../../merge.js";
 import { h } from "../../render.js";
 import { CheckboxField, collectStorage, loadStorage, StorageFields } from "./storage.js";
 
@@ -57,20 +57,6 @@ function Result({ status }) {
 	];
 }
 
-/** Return the fields to write: those that the user changed. Throws if a colleague has changed one of them too. */
-async function selectChanges(state, name, base, edited) {
-	const [current] = await Promise.all([read(CONFIG + name), state.refresh()]);
-	if (!current) throw new Error(`The schedule ${name} was deleted in the meantime.`);
-	const { conflicts } = mergeObjects(base, { ...base, ...edited }, current);
-	// The other fields of a destination mean nothing for another type.
-	const changes = Object.entries(edited).filter(([field, value]) => value !== base[field]);
-	if (current.storage_type !== base.storage_type && changes.some(([field]) => !TIMING_FIELDS.includes(field)))
-		conflicts.push("storage_type");
-	if (!conflicts.length) return Object.fromEntries(changes);
-	const theirs = [...new Set(conflicts)].map((field) => `${field} is now ${current[field]}`).join(", ");
-	throw new Error(`Someone else changed this schedule: ${theirs}. Open it again to change that.`);
-}
-
 function editSchedule(state, schedule) {
 	const config = schedule?.config ?? DEFAULTS;
 	const form = {
@@ -79,6 +65,22 @@ function editSchedule(state, schedule) {
 		retain: String(config.retain),
 	};
 	const interval = createDuration({ id: "interval", label: "Interval", value: config.interval, required: true });
+	const rebase = createRebase({
+		name: form.name,
+		base: config,
+		read: () => read(CONFIG + schedule.name),
+		fields: [{ name: "retain", label: "Snapshots to retain" }],
+	});
+	async function rebaseEdit(edited) {
+		const { changes, current } = await rebase(selectChanges(config, edited));
+		// The other fields of a destination mean nothing for another type.
+		if (
+			current.storage_type !== config.storage_type &&
+			Object.keys(changes).some((key) => !TIMING_FIELDS.includes(key))
+		)
+			throw new Error(`${schedule.name} got another storage in the meantime. Open this form again.`);
+		return changes;
+	}
 	async function submit(close) {
 		const name = form.name.trim();
 		const edited = {
@@ -89,7 +91,7 @@ function editSchedule(state, schedule) {
 		};
 		if (!schedule && (await list(CONFIG)).keys.includes(name))
 			throw new Error(`A schedule named ${name} already exists.`);
-		const body = schedule ? await selectChanges(state, name, config, edited) : edited;
+		const body = schedule ? await rebaseEdit(edited).finally(state.refresh) : edited;
 		if (!Object.keys(body).length) return close();
 		await write(CONFIG + name, body);
 		await state.refresh();
