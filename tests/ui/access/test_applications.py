@@ -1,7 +1,11 @@
 """Connecting an application grants nothing to others, and a new secret ID replaces only the credential."""
 
+from dataclasses import replace
+
+import pytest
 from playwright.sync_api import expect
 from support.harness.clients.browser import unique
+from support.harness.usage import rule
 
 
 def test_guide_stops_at_a_policy_name_that_others_hold_but_not_at_a_token_roles_pattern(tab, api):
@@ -29,3 +33,32 @@ def test_new_secret_id_offers_no_configuration_that_would_replace_the_hosts(tab,
     expect(downloads.first).to_be_visible()
     assert [each.get_attribute("aria-label") for each in downloads.all()] == ["Download role-id", "Download secret-id"]
     tab.expect_text("Keep the host's agent.hcl as it is")
+
+
+@pytest.mark.parametrize(
+    ("guide", "fields", "policy", "path"),
+    [
+        ("application", {"Secret or folder in secret/": "reports/"}, "reports", "secret/data/reports/db"),
+        ("ssh", {"Accounts on the servers": "ubuntu"}, "ssh-reports", "ssh/sign/reports"),
+    ],
+)
+def test_guide_grants_nothing_to_holders_that_its_token_may_not_list(tab, api, guide, fields, policy, path):
+    team = api.create_namespace()
+    team.write("sys/mounts/secret", type="kv-v2")
+    analyst = replace(team, token=team.write("auth/token/create", policies=[policy])["auth"]["client_token"])
+    patterns = ("sys/policies/acl/*", "sys/auth/*", "sys/mounts/*", "auth/*", "ssh/*", "secret/*")
+    admin = "".join(rule(pattern, "create", "read", "update", "delete", "list", "sudo") for pattern in patterns)
+    team.write("sys/policies/acl/admin", policy=admin)
+    tab.switch_token(team.write("auth/token/create", policies=["admin"])["auth"]["client_token"])
+    tab.go(f"sys/connect/{guide}?namespace={team.namespace}")
+    for label, text in {"Name": "reports", **fields}.items():
+        tab.fill(label, text)
+    for _ in range(2):
+        tab.click("Create role")
+        tab.click("Back")
+    assert analyst.write("sys/capabilities-self", paths=[path])["data"][path] == ["deny"]
+    [created] = [name for name in team.read("sys/policies/acl?list=true")["keys"] if name.startswith(policy)]
+    holder = replace(team, token=team.write("auth/token/create", policies=[created])["auth"]["client_token"])
+    assert holder.write("sys/capabilities-self", paths=[path])["data"][path] != ["deny"]
+    if guide == "application":
+        assert team.read("auth/approle/role/reports")["token_policies"] == [created]

@@ -37,7 +37,7 @@ function createRoleStep(page, delivery) {
 	});
 	async function submit() {
 		const name = parseName(state.name, "The name");
-		const { secret, resource, policies } = access.describe(name);
+		const { secret, resource, policies } = await access.describe(name);
 		const body = {
 			token_policies: policies,
 			token_ttl: tokenTTL.value || 0,
@@ -52,7 +52,7 @@ function createRoleStep(page, delivery) {
 		TextField(state, "name", "Name", {
 			required: true,
 			placeholder: "orders",
-			help: "The role and its policy get this name.",
+			help: "The role and its policy are named after it.",
 		}),
 		mounts.length > 1 && SelectField(state, "mount", "Auth method", mounts),
 		access.view(),

@@ -9,6 +9,7 @@ import { POLICIES } from "../../references.js";
 import { buildRules, isKV, isVersioned } from "../policies/rules.js";
 import { BASE } from "../policies/store.js";
 import { Snippet } from "./guide.js";
+import { choosePolicyName } from "./resources.js";
 
 const NOT_LITERAL = "A policy would read part of this path as a wildcard or a template. Enter a plain path.";
 
@@ -32,10 +33,11 @@ export function createAccess({ levels = ["Read"], placeholder = "shop/prod/" } =
 		const isLiteral = formatPolicy({ method: "GET", path: apiPath }) !== null;
 		return { mount, path: relative, apiPath, policy: isLiteral ? buildRules(choice, stores) : null };
 	}
-	function describe(name) {
+	async function describe(preferredName) {
 		const secret = findSecret();
 		if (secret && !secret.policy) throw new Error(NOT_LITERAL);
 		if (!secret && !existing.values.length) throw new Error("Enter a secret or folder, or choose a policy.");
+		const name = secret && (await choosePolicyName(preferredName));
 		const resource = secret && { what: `policy ${name}`, path: BASE + name, body: { policy: secret.policy } };
 		return { secret, resource, policies: [...(secret ? [name] : []), ...existing.values] };
 	}

@@ -130,7 +130,7 @@ export default async function open(page, connection) {
 	async function saveRole() {
 		const { name: role, body } = buildRole(state, provider);
 		const ca = extractCertificates(state.serverCA, "Strongroom's CA certificate");
-		const { secret, resource, policies } = access.describe(mount.formatPolicyName(role));
+		const { secret, resource, policies } = await access.describe(mount.formatPolicyName(role));
 		const mountPath = mount.getPath();
 		const path = `${mountPath}role/${role}`;
 		await save([resource, { what: `role ${role}`, path, body: { ...body, token_policies: policies } }]);

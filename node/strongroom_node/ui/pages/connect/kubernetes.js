@@ -117,7 +117,7 @@ export default async function open(page, connection) {
 	async function saveRole() {
 		const workload = parseWorkload(state);
 		const role = parseName(state.name?.trim() || `${workload.namespace}-${workload.account}`, "The role name");
-		const { secret, resource, policies } = access.describe(mount.formatPolicyName(role));
+		const { secret, resource, policies } = await access.describe(mount.formatPolicyName(role));
 		const body = {
 			bound_service_account_namespaces: [workload.namespace],
 			bound_service_account_names: [workload.account],

@@ -132,7 +132,7 @@ export default async function open(page, connection) {
 		if (/^cn=/i.test(group)) throw new Error("Enter only the group's name, such as developers, and not its DN.");
 		if (!group) throw new Error("Enter the group.");
 		const name = state.name?.trim() ? parseName(state.name, "The team name") : group;
-		const { secret, resource, policies } = access.describe(mount.formatPolicyName(name));
+		const { secret, resource, policies } = await access.describe(mount.formatPolicyName(name));
 		const team = { mountPath: mount.getPath(), alias: group, name, policies };
 		await save([resource], (onUndo) => grantToGroup(team, onUndo));
 		Object.assign(state, { paths: [secret?.apiPath], outcome: null });

@@ -244,7 +244,7 @@ export default async function open(page, connection) {
 		const name = parseName(state.name, "The team name");
 		const group = state.membership === "group" ? state.group.trim() : null;
 		if (group === "") throw new Error("Enter the group.");
-		const { secret, resource, policies } = access.describe(mount.formatPolicyName(name));
+		const { secret, resource, policies } = await access.describe(mount.formatPolicyName(name));
 		const merged = state.mergesRoles ? state.existing.others.map((other) => other.name) : [];
 		const role = { mountPath: mount.getPath(), roleName: state.role, settings: parseSettings(state, mount), merged };
 		await save([resource], (onUndo) => addTeam({ ...role, name, group, policies }, onUndo));

@@ -14,6 +14,7 @@ import { BASE as POLICIES } from "../policies/store.js";
 /** @typedef {(what: string, revert: () => Promise<unknown>) => void} OnUndo Registers how to revert a change. */
 
 const NAME = /^[a-z0-9]([\w.-]*[a-z0-9])?$/;
+const NAME_SUFFIX = crypto.getRandomValues(new Uint32Array(1))[0].toString(36); // constant, so that Back finds the policy
 
 /**
  * Return the name of a mount, role or policy in lower case. Throws unless it is safe in any path and file.
@@ -60,6 +61,13 @@ export async function updateShared({ what, path, body }, before, onUndo) {
 		await (before ? write(path, before) : remove(path));
 	});
 }
+
+/**
+ * Return the name for a new policy. Whoever names a missing policy gets its access once it exists. So if the token may
+ * not find out who does, the name gets a random suffix.
+ */
+export const choosePolicyName = async (/** @type {string} */ name) =>
+	(await listHolderNames(name)) ? name : `${name}-${NAME_SUFFIX}`;
 
 async function requireUnused({ what, path }) {
 	if (await read(path)) throw new Error(`The ${what} already exists. Choose another name.`);

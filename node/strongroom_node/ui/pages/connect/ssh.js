@@ -11,7 +11,7 @@ import { h } from "../../render.js";
 import { currentNamespace, link } from "../../router.js";
 import { BASE as POLICIES } from "../policies/store.js";
 import { createGuide, Snippet } from "./guide.js";
-import { createSaver, ensureMount, parseName } from "./resources.js";
+import { choosePolicyName, createSaver, ensureMount, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
 import {
 	CA_FILE,
@@ -58,7 +58,7 @@ function createRoleStep(page, login) {
 		const accounts = parseAccounts(state.accounts);
 		if (!(ttl.seconds > 0)) throw new Error("Enter a TTL, such as 30 minutes.");
 		const signPath = `${state.mount}sign/${name}`;
-		const policy = `ssh-${name}`;
+		const policy = await choosePolicyName(`ssh-${name}`);
 		const rule = formatPolicy({ method: "POST", path: signPath });
 		if (!rule) throw new Error(`A policy would read ${state.mount} as a wildcard or a template. Use another mount.`);
 		await ensureMount(state.mount, ["ssh"]);
