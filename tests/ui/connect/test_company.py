@@ -43,6 +43,8 @@ class GuidedCompany(Company):
     def connect_team(self, team):
         self._open(f"oidc?mount={self.name}")
         self._fill_access("Team", team)
+        for merge in self.tab.page.get_by_label("Also create groups with the policies of").all():
+            merge.check()
         self._advance("Save team", "Test")
 
     def connect_scim(self):
