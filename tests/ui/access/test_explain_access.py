@@ -1,5 +1,6 @@
 """Explain access keeps its caller, and by default grants a suggested rule to that caller alone."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -125,3 +126,14 @@ def test_shared_policy_is_never_preselected_and_its_preview_names_the_holders(ta
     tab.click("Save policy")
     expect(dialog).to_contain_text("access was changed in the meantime")
     assert api.read(path)["policy"] == restricted
+
+
+def test_denial_in_the_usage_report_is_explained_for_its_entity(tab, api):
+    team = api.create_namespace()
+    team.write("sys/auth/approle", type="approle")
+    team.write("sys/mounts/secret", type="kv-v2")
+    _, _, caller = log_in_application(team)
+    assert caller.send("GET", PATH)[0] == 403
+    tab.go(f"sys/usage/denials?namespace={team.namespace}")
+    tab.click("Explain")
+    expect(tab.page.get_by_label("Add it to")).to_have_value(re.compile("^only-"))

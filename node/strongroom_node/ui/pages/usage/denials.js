@@ -17,8 +17,8 @@ const Request = ({ operation, path, allowed, summary }) => [
 ];
 
 // Only the start of a path that ends with `*` is known. Without policies, the page would explain the user's own token.
-function Explain({ operation, path, policies = [] }) {
-	const query = { path, operation, policies: policies.join(",") };
+function Explain({ operation, path, caller, policies = [] }) {
+	const query = { path, operation, entity: caller.entity_id, policies: policies.join(",") };
 	return (
 		policies.length > 0 && !path.endsWith("*") && Button({ kind: "quiet", href: link("sys/explain", query) }, "Explain")
 	);
