@@ -476,6 +476,33 @@ tests:
             exp_annotations: {summary: "a database server other than the primary accepts writes", runbook: runbooks/StrongroomDatabaseSplit.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="audit_undelivered", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomAuditUndelivered
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "audit_undelivered", severity: warning}
+            exp_annotations: {summary: "one:8200 has audit records that no device has received", runbook: runbooks/StrongroomAuditUndelivered.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="mount_tainted", mount="db/", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomMountTainted
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "mount_tainted", mount: "db/", severity: warning}
+            exp_annotations: {summary: "the mount db/ serves no requests", runbook: runbooks/StrongroomMountTainted.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="namespace_tainted", mount="team/", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomNamespaceTainted
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "namespace_tainted", mount: "team/", severity: warning}
+            exp_annotations: {summary: "the deletion of the namespace team/ is stuck", runbook: runbooks/StrongroomNamespaceTainted.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_full", severity="critical"}', values: '1x70'}
     alert_rule_test:
       - eval_time: 5m
