@@ -227,5 +227,7 @@ async def _log_in(
             f"{server_address} did not respond within {time.monotonic() - started_at:.0f} s"
         ) from error
     except (asyncpg.PostgresError, *_CONNECTION_ERRORS, ValueError) as error:
+        if isinstance(error, OSError) and error.filename:  # not quoted, because a key may have been given in its place
+            raise DatabaseUnreachable(f"{server_address}: cannot read a TLS file: {error.strerror}") from error
         raise DatabaseUnreachable(f"{server_address}: {str(error) or type(error).__name__}") from error
     return PostgresqlConnection(connection, server_address)

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_client.common.pem_files import describe_path
 from strongroom_client.common.urls import is_https
 from strongroom_node.sdk import web
 
@@ -116,7 +117,7 @@ def _build_tls_context(settings: Mapping[str, Any], environ: Mapping[str, str]) 
                 certificate, settings.get("tls_key_file") or environ.get("CONSUL_CLIENT_KEY") or None
             )
     except OSError as error:
-        raise ValueError(f"{error.filename or certificate}: {error.strerror}") from error
+        raise ValueError(f"{describe_path(error.filename or str(certificate))}: {error.strerror}") from error
     if settings.get("tls_min_version") == "tls13":
         context.minimum_version = ssl.TLSVersion.TLSv1_3
     if settings.get("tls_skip_verify"):
