@@ -83,6 +83,7 @@ def aws() -> Iterator[Moto]:
         yield moto
 
 
+@pytest.mark.filterwarnings("ignore:datetime.datetime.utcnow:DeprecationWarning:hvac")
 def test_hvac_configures_aws_auth_and_logs_in(
     root: hvac.Client, open_client: Open, mounted: Callable[[str], str], aws: Moto
 ) -> None:

@@ -34,6 +34,7 @@ This declares two paths: `roles` lists names with pagination, and `roles/<name>`
 - `tests/support/suites/record_suite.py` has an example of each record type, and tests them all.
 """
 
+import builtins
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Container, Mapping
 from dataclasses import dataclass
@@ -118,7 +119,7 @@ class Records[T]:
         else:
             tx.put(self.prefix + key, self._encode(after))
 
-    def names(self, source: StorageView | Transaction, after: str = "", limit: int = -1) -> list[str]:
+    def names(self, source: StorageView | Transaction, after: str = "", limit: int = -1) -> builtins.list[str]:
         """Return the sorted names that follow `after`, at most `limit` of them (-1 for all)."""
         if self._name_of is None:
             page = source.list_page(self.prefix, after, limit)
@@ -149,7 +150,7 @@ class Records[T]:
         """Return the storage key of the record that a URL names, for `Path.locate_record`. Raises UnsupportedPath."""
         return self.prefix + (self._key(captures[self._field]) if self.prefix.endswith("/") else "")
 
-    def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> list[str]:
+    def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> builtins.list[str]:
         """Return the stored keys that equal `key` or differ from it only in the form of a Greek lowercase sigma.
 
         `key` comes first if it is stored. If no such key is stored, return `[key]`.

@@ -7,6 +7,7 @@ names that all of them have.
 import inspect
 import io
 import re
+from annotationlib import Format
 from importlib import import_module
 from importlib.util import find_spec
 
@@ -49,7 +50,8 @@ def list_commands(*words):
 
 def list_parameters(function):
     try:
-        return [name for name in inspect.signature(function).parameters if name not in {"self", "cls"}]
+        parameters = inspect.signature(function, annotation_format=Format.STRING).parameters
+        return [name for name in parameters if name not in {"self", "cls"}]
     except TypeError, ValueError:  # not callable, or implemented in C
         return []
 
