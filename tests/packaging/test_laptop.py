@@ -91,7 +91,7 @@ def test_laptop_gets_only_wheels_and_none_of_the_server(system):
     assert not names & {"aiohttp", "asyncpg", "lmdb", "pysyncobj", "uvloop"}
     for name in names:
         urls = " ".join(wheel["url"] for wheel in PACKAGES[name]["wheels"])
-        assert re.search(rf"-none-any\.whl|-(cp311|abi3)-{tag}", urls), name
+        assert re.search(rf"-none-any\.whl|-(cp315|abi3)-{tag}", urls), name
 
 
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
