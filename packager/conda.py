@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from packager.commands import ARCHITECTURES, CACHE, GLIBC_MINOR_MIN, PROJECT, require_programs, run
 
-PYTHON_VERSION = "3.14"
+PYTHON_VERSION = "3.15"
 LOCK = PROJECT / "requirements/conda.lock"
 
 COMPILED_PREFIX = "/usr"
@@ -23,7 +23,7 @@ _OMITTED_PACKAGES = {
         "libpython",
         "python_abi",
     ),  # for compilers
-    *("icu", "libsqlite", "ncurses", "readline", "tk"),  # for modules that the tree omits
+    *("icu", "libedit", "libsqlite", "ncurses", "readline", "tk"),  # for modules that the tree omits
 }
 
 
