@@ -24,7 +24,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 120 }}
     container:
-      image: debian:12 # the tests unpack Debian's servers, and the instruction budget is for its Python
+      image: debian:12 # the tests unpack Debian's servers
       options: --init --privileged --shm-size=1g # some tests create network and mount namespaces
     env:
       LANG: C.UTF-8
@@ -33,7 +33,7 @@ jobs:
         run: |
           apt-get update -qq
           apt-get install -y -qq --no-install-recommends build-essential bzip2 ca-certificates curl git iproute2 jq \
-            nodejs npm openssh-client openssl procps python3-dev python3-venv systemd vim
+            openssh-client openssl procps python3 systemd vim
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
         with:
@@ -42,6 +42,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Install the toolchains that are too old in Debian
+        run: | # only these programs are linked, so that the tests still find Debian's OpenSSL and curl
+          micromamba create --yes --quiet --prefix /opt/toolchains --channel conda-forge \
+            gcc=16 maven nodejs=26 openjdk=25 python=3.15
+          for name in cc gcc java keytool mvn node npm npx python3 python3.15; do
+            ln -s "/opt/toolchains/bin/$name" /usr/local/bin/
+          done
       - uses: actions/setup-go@v6
         with:
           go-version: stable

@@ -27,6 +27,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - name: Build the packages and the wheels
         run: make release # fails unless the source is that of a release
       - name: Read the version
