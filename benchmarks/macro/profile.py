@@ -1,6 +1,6 @@
 """Profile a request: a flame graph under a workload, the CPU time of each step, and the baselines of any server.
 
-The sampler is py-spy, because perf cannot read Python 3.11's frames, and py-spy needs no support in the server.
+The sampler is py-spy, because it needs no support in the server.
 """
 
 import argparse
