@@ -31,7 +31,7 @@ CLIENT_PREFIX = ("taskset", "-c", ",".join(map(str, _CPUS[1:] or _CPUS)))
 
 def build_generator(directory: Path) -> Path:
     if shutil.which("go") is None:
-        pytest.skip("the load generator needs Go 1.25 or later")
+        pytest.skip("the load generator needs Go 1.27 or later")
     program = directory / "open-loop"
     subprocess.run(["go", "build", "-o", program, Path(__file__).with_name("main.go")], check=True, cwd=directory)
     return program

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 	"google.golang.org/protobuf/proto"
-	"nhooyr.io/websocket"
+	"github.com/coder/websocket"
 )
 
 func check(err error) {
