@@ -23,14 +23,14 @@ __attribute__((constructor)) static void begin(void) {
   int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
   if (file < 0)
     return;
-  void *found = mmap(NULL, sizeof none, PROT_READ, MAP_SHARED, file, 0);
+  void *found = mmap(nullptr, sizeof none, PROT_READ, MAP_SHARED, file, 0);
   if (found != MAP_FAILED)
     offsets = found;
   close(file);
 }
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
-  if (real_gettime == NULL)
+  if (real_gettime == nullptr)
     begin();
   int status = real_gettime(clock, now);
   if (status == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE))
@@ -52,7 +52,7 @@ int gettimeofday(struct timeval *restrict now, void *restrict zone) {
 time_t time(time_t *now) {
   struct timespec found;
   clock_gettime(CLOCK_REALTIME, &found);
-  if (now != NULL)
+  if (now != nullptr)
     *now = found.tv_sec;
   return found.tv_sec;
 }
@@ -70,7 +70,7 @@ static struct timespec machine_time(clockid_t clock, const struct timespec *unti
 
 int clock_nanosleep(clockid_t clock, int flags, const struct timespec *until, struct timespec *left) {
   static int (*real)(clockid_t, int, const struct timespec *, struct timespec *);
-  if (real == NULL)
+  if (real == nullptr)
     real = (int (*)(clockid_t, int, const struct timespec *, struct timespec *))dlsym(RTLD_NEXT, "clock_nanosleep");
   struct timespec at = machine_time(flags & TIMER_ABSTIME ? clock : -1, until);
   return real(clock, flags, &at, left);
@@ -78,7 +78,7 @@ int clock_nanosleep(clockid_t clock, int flags, const struct timespec *until, st
 
 int sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *until) {
   static int (*real)(sem_t *, clockid_t, const struct timespec *);
-  if (real == NULL)
+  if (real == nullptr)
     real = (int (*)(sem_t *, clockid_t, const struct timespec *))dlsym(RTLD_NEXT, "sem_clockwait");
   struct timespec at = machine_time(clock, until);
   return real(semaphore, clock, &at);
@@ -86,7 +86,7 @@ int sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *unti
 
 int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *until) {
   static int (*real)(pthread_cond_t *, pthread_mutex_t *, const struct timespec *);
-  if (real == NULL)
+  if (real == nullptr)
     real = (int (*)(pthread_cond_t *, pthread_mutex_t *, const struct timespec *))dlsym(RTLD_NEXT, "pthread_cond_timedwait");
   struct timespec at = machine_time(CLOCK_MONOTONIC, until);
   return real(condition, mutex, &at);

@@ -22,7 +22,7 @@ __attribute__((constructor)) static void map_delay(void) {
   int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
   if (file < 0)
     return;
-  void *mapping = mmap(NULL, sizeof none, PROT_READ, MAP_SHARED, file, 0);
+  void *mapping = mmap(nullptr, sizeof none, PROT_READ, MAP_SHARED, file, 0);
   if (mapping != MAP_FAILED)
     delay = mapping;
   close(file);
@@ -37,7 +37,7 @@ static int64_t read_milliseconds(void) {
 static void wait_for_disk(void) {
   const struct timespec step = {0, 10 * 1000 * 1000};
   for (int64_t start = read_milliseconds(); read_milliseconds() - start < *delay;)
-    nanosleep(&step, NULL);
+    nanosleep(&step, nullptr);
 }
 
 static void wait_if_synchronous(int file) {

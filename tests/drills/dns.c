@@ -8,9 +8,9 @@
 #include <unistd.h>
 
 int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints, struct addrinfo **result) {
-  __typeof__(getaddrinfo) *resolve = dlsym(RTLD_NEXT, "getaddrinfo");
+  typeof(getaddrinfo) *resolve = dlsym(RTLD_NEXT, "getaddrinfo");
   const char *path = getenv("DRILL_SLOW_DNS");
-  int is_numeric = hints && (hints->ai_flags & AI_NUMERICHOST);
+  bool is_numeric = hints && (hints->ai_flags & AI_NUMERICHOST);
   if (path && host && !is_numeric && !strcmp(host, "localhost") && !access(path, F_OK))
     sleep(5);
   return resolve(host, service, hints, result);

@@ -14,5 +14,6 @@ def compile_library(name: str, folder: Path) -> Path:
         raise Skipped("needs a C compiler")
     library = folder / f"{name}.so"
     source = Path(__file__).with_name(f"{name}.c")
-    subprocess.run([compiler, "-shared", "-fPIC", "-O2", "-o", library, source, "-ldl"], check=True, timeout=60)
+    command = [compiler, "-std=c23", "-shared", "-fPIC", "-O2", "-o", library, source, "-ldl"]
+    subprocess.run(command, check=True, timeout=60)
     return library

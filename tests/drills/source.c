@@ -1,5 +1,6 @@
 /* Makes the process that it is loaded into (LD_PRELOAD) connect from the loopback address in DRILL_SOURCE, so that a
  * relay can tell the nodes apart without network namespaces. */
+#define _DEFAULT_SOURCE
 #include <arpa/inet.h>
 #include <stdlib.h>
 #include <sys/syscall.h>

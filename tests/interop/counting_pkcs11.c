@@ -2,6 +2,7 @@
  *
  * A login takes 50 ms, as with a network HSM, so that the logins of several processes overlap.
  */
+#define _DEFAULT_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <unistd.h>

@@ -3,6 +3,7 @@
  * While the file DIRECTORY/hang exists, C_GetSlotList hangs. While DIRECTORY/fail exists, it returns an error.
  * C_Finalize hangs in both cases. A call that hangs creates DIRECTORY/hanging.
  */
+#define _DEFAULT_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <unistd.h>

@@ -194,7 +194,7 @@ def test_workers_of_three_nodes_do_not_each_send_a_wrong_pin(hsm, tmp_path):
     failures.touch()
     defines = f'-DTARGET="{hsm.softhsm.library}"', f'-DFAILURES="{failures}"'
     source = Path(__file__).with_name("counting_pkcs11.c")
-    subprocess.run(["cc", "-shared", "-fPIC", *defines, "-o", library, source], check=True)
+    subprocess.run(["cc", "-std=c23", "-shared", "-fPIC", *defines, "-o", library, source], check=True)
     key = hsm.create_key("k", "p256")
     options = {
         "extra": f'pkcs11_libraries {{ softhsm = "{library}" }}\n',
@@ -250,7 +250,7 @@ def hanging_cluster(hsm, tmp_path):
     """Run a node whose seal and whose transit key `app/keys/e` share the library of `hanging_pkcs11.c`."""
     library, source = tmp_path / "hanging.so", Path(__file__).with_name("hanging_pkcs11.c")
     defines = f'-DTARGET="{hsm.softhsm.library}"', f'-DDIRECTORY="{tmp_path}"'
-    subprocess.run(["cc", "-shared", "-fPIC", *defines, "-o", library, source], check=True)
+    subprocess.run(["cc", "-std=c23", "-shared", "-fPIC", *defines, "-o", library, source], check=True)
     key, seal_label = hsm.create_key("k", "p256"), hsm.softhsm.add_key()
     settings = f'lib = "{library}"\ntoken_label = "seal"\nkey_label = "{seal_label}"\npin = "{PIN}"'
     options = {

@@ -29,7 +29,8 @@ SERVERS = {"mysql": running_mysql, "mariadb": running_mariadb}
 async def test_no_node_applies_an_entry_that_is_visible_but_not_durable(tmp_path, monkeypatch, kind):
     with SERVERS[kind]("--innodb-flush-log-at-trx-commit=1", "--innodb-flush-method=fsync") as server:
         library, hold = server.home / "held_fsync.so", server.home / "hold"
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("held_fsync.c")], check=True)
+        source = Path(__file__).with_name("held_fsync.c")
+        subprocess.run(["cc", "-std=c23", "-shared", "-fPIC", "-o", library, source], check=True)
         server.stop()
         with monkeypatch.context() as patch:
             patch.setenv("LD_PRELOAD", str(library))
