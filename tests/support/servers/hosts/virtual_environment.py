@@ -1,6 +1,10 @@
-"""Boot a host on which pip has installed Strongroom in /opt/strongroom, with Debian's Python."""
+"""Boot a host on which pip has installed Strongroom in /opt/strongroom.
+
+A release gets Debian's Python, as its users had. The working tree needs a later one, and gets conda-forge's.
+"""
 
 import os
+import shutil
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,6 +14,14 @@ from support.servers.hosts.network import Network
 from support.servers.hosts.roots import add_layer, add_packages, build_host_layers
 from support.servers.released import PROJECT, RELEASE_COMMITS
 
+from packager.conda import PYTHON_VERSION
+
+_INSTALL_PYTHON = f"""[ ! -e /mnt/index.pem ] || export MAMBA_SSL_VERIFY=/mnt/index.pem
+install /mnt/micromamba /tmp
+/tmp/micromamba create --yes --quiet --root-prefix /tmp/mamba --prefix /opt/python -c conda-forge python={PYTHON_VERSION}
+rm -r /tmp/micromamba /tmp/mamba
+ln -s /opt/python/bin/python3 /usr/local/bin/
+"""
 _INSTALL_DEPENDENCIES = """[ ! -e /mnt/index.pem ] || export PIP_CERT=/mnt/index.pem
 python3 -m venv /opt/strongroom
 /opt/strongroom/bin/pip install --no-cache-dir -r /mnt/build.lock
@@ -25,10 +37,14 @@ def boot_with_virtual_environment(
     network: Network, name: str, commit: str | None = RELEASE_COMMITS["0.6.0"], packages: Sequence[str] = ()
 ) -> Host:
     """Boot a host with a commit, or with the working tree for None, and with its locked dependencies."""
-    inputs = {lock: _read_file(commit, f"requirements/{lock}") for lock in ("build.lock", "image.lock")}
-    if "PIP_CERT" in os.environ:
-        inputs["index.pem"] = Path(os.environ["PIP_CERT"]).read_bytes()
-    layers = add_layer(build_host_layers("bookworm", ["python3-venv"]), _INSTALL_DEPENDENCIES, inputs)
+    index_ca = {"index.pem": Path(os.environ["PIP_CERT"]).read_bytes()} if "PIP_CERT" in os.environ else {}
+    if commit:
+        layers = build_host_layers("bookworm", ["python3-venv"])
+    else:
+        micromamba = Path(shutil.which("micromamba")).read_bytes()
+        layers = add_layer(build_host_layers("bookworm"), _INSTALL_PYTHON, {"micromamba": micromamba, **index_ca})
+    locks = {lock: _read_file(commit, f"requirements/{lock}") for lock in ("build.lock", "image.lock")}
+    layers = add_layer(layers, _INSTALL_DEPENDENCIES, locks | index_ca)
     if commit:
         layers = add_layer(layers, _INSTALL_SOURCE, {"source.tar": _run_git("archive", commit, ":!tests")})
     host = network.boot_layers(name, add_packages(layers, packages))
