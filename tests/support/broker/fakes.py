@@ -97,8 +97,6 @@ class FakeAPI(LoopbackServer):
             unread = protocol.trailing_data[0]
             if not self.responds_early:
                 await self._respond(request, writer)
-        await writer.wait_closed()
-        raise EOFError  # Python 3.11 cannot abort a TLS transport that was closed twice
 
     async def _respond(self, request, writer) -> None:
         if isinstance(self.response, bytes):

@@ -40,11 +40,10 @@ class LoopbackServer:
         # accepting.
         for listening in server.sockets:
             asyncio.get_running_loop().remove_reader(listening.fileno())
-        ended = asyncio.ensure_future(server.wait_closed())  # after `close`, Python 3.11 would wait for nothing
         await asyncio.sleep(0)
         server.close()
         await self.cut()
-        await ended
+        await server.wait_closed()
 
     async def cut(self) -> None:
         """Abort all connections."""
