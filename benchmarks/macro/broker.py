@@ -33,7 +33,7 @@ from benchmarks import results
 from benchmarks.figures import Figure, report_figures
 from strongroom_client.transports.endpoint import build_basic_auth
 
-MITMPROXY_VERSION = "11.0.2"  # the last that runs on Python 3.11
+MITMPROXY_VERSION = "12.3.2"
 MITMPROXY = results.PROJECT / ".cache" / f"mitmproxy-{MITMPROXY_VERSION}"
 KEY = "sk-0123456789abcdefghijklmnopqrstuvwxyz"
 ADDON = f"""

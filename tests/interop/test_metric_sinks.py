@@ -41,7 +41,7 @@ SHARED_METRICS = """
     runtime.total_gc_pause_ns runtime.total_gc_runs token.count token.creation core.response_status_code
     secret.kv.count token.count.by_auth token.count.by_policy token.count.by_ttl
 """
-EXPORTER_VERSION = "v0.28.0"
+EXPORTER_VERSION = "v0.31.0"
 
 
 @dataclass(frozen=True)

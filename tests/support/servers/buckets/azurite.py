@@ -18,7 +18,7 @@ from support.servers.debian import CACHE
 from support.servers.real_services import running_program
 from support.servers.server import free_port
 
-AZURITE_VERSION = "3.37.0"
+AZURITE_VERSION = "3.38.0"
 AZURE_ACCOUNT = "devstoreaccount1"
 AZURE_KEY = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw=="
 """The published key of Azurite's default account."""

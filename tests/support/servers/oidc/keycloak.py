@@ -1,4 +1,4 @@
-"""A real Keycloak, which Maven downloads into the cache on first use. It needs Java 17 or later."""
+"""A real Keycloak, which Maven downloads into the cache on first use. It needs Java 25."""
 
 import fcntl
 import hashlib
@@ -23,8 +23,8 @@ from support.servers import debian
 from support.servers.real_services import POLL_INTERVAL_SECONDS, running_program
 from support.servers.server import free_port
 
-VERSION = "26.4.7"
-SHA256 = "aca60ab72ae4d67adc6b8fe7fca5e08d16a6bb5e4a4f2ebb54050e3f5503fd2b"
+VERSION = "26.7.3"
+SHA256 = "77657f30b7e90d70f727712ce1c967f430fd6a5e9f458d32d8c6df0635345f47"
 TIMEOUT_SECONDS = 900
 """The first start also builds the server, which takes minutes on a busy machine."""
 CLIENT_ID = "strongroom"
@@ -36,7 +36,7 @@ def _install(directory: Path) -> Path:
     home = directory / f"keycloak-{VERSION}"
     if not (home / ".complete").exists():
         repository = debian.CACHE / "maven"
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:get"
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:get"
         artifact = f"-Dartifact=org.keycloak:keycloak-quarkus-dist:{VERSION}:tar.gz"
         command = ["mvn", "-q", "-B", f"-Dmaven.repo.local={repository}", goal, "-Dtransitive=false", artifact]
         subprocess.run(command, cwd=directory, check=True, timeout=TIMEOUT_SECONDS)
