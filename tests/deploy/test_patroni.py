@@ -5,6 +5,7 @@ import json
 import shutil
 import subprocess
 import time
+import urllib.error
 import urllib.request
 from contextlib import contextmanager
 from importlib.util import find_spec
@@ -82,7 +83,9 @@ async def test_patroni_configuration_enables_synchronous_replication():
             try:
                 connection, agreed = await settled(port, api)
                 break
-            except OSError, asyncpg.PostgresError:
+            except (OSError, asyncpg.PostgresError) as error:
+                if isinstance(error, urllib.error.HTTPError):
+                    error.close()
                 await asyncio.sleep(0.5)
         wanted = yaml.safe_load(FILE.read_text())["bootstrap"]["dcs"]
         assert {name: agreed[name] for name in wanted} == wanted

@@ -189,7 +189,10 @@ class Pod:
             url = f"{get['scheme'].lower()}://{self.address}:{get['port']}{get['path']}"
             with urllib.request.urlopen(url, timeout=probe_spec["timeoutSeconds"], context=UNVERIFIED):
                 return True
-        except OSError, subprocess.TimeoutExpired, urllib.error.URLError:
+        except urllib.error.HTTPError as error:
+            error.close()
+            return False
+        except OSError, subprocess.TimeoutExpired:
             return False
 
     def stop(self):
