@@ -86,7 +86,7 @@ class SignOn:
             strongroom write identity/group-alias name=/contractors mount_accessor="$oidc" canonical_id="$group"
             strongroom identity link-scim -yes okta
             strongroom write auth/keycloak/role/plain user_claim=email oidc_scopes=email \
-                token_policies=keycloak-payments,keycloak-search allowed_redirect_uris=http://localhost:8250/oidc/callback
+                token_policies=keycloak-payments allowed_redirect_uris=http://localhost:8250/oidc/callback
         """)
 
     def connect_search(self):
@@ -112,6 +112,8 @@ class SignOn:
 
     def check_restrictions(self):
         """Log in through a role that reads no groups."""
+        # The guide would not have created a policy that this role named already.
+        self.api.write("auth/keycloak/role/plain", token_policies="keycloak-payments,keycloak-search")
         assert self.list_readable(self.log_in("dee", "role=plain")) == {"search"}
         self.run("""
             method=$(strongroom write -field=method_id identity/mfa/method/totp method_name=phone issuer=Strongroom)
