@@ -2,6 +2,7 @@
 
 import hmac
 import re
+import shlex
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from typing import Final
@@ -78,18 +79,35 @@ def format_text(event: Event, cluster_name: str) -> str:
     """Describe an event for a chat: a headline, its namespace, and a line for each item of its metadata."""
     text = f"{_format_code(event.type)} on {_format_code(cluster_name)}"
     text += "\n" + _format_code(f"namespace: {event.namespace or '(root)'}")
+    omitted_fields = _REDUNDANT_FIELDS
+    if event.type.startswith("control-group/") and "entity_display_name" in event.metadata:
+        omitted_fields |= {"entity_name"}  # the display name contains it
+    commands = _format_approval_commands(event)
     for key, value in {"path": "", **event.metadata}.items():
-        if not value or key in _REDUNDANT_FIELDS:
+        if not value or key in omitted_fields:
             continue
         # A plugin chooses its keys, and must not be able to add a line that reads like the namespace or the path.
         name = key if _PLAIN_KEY.fullmatch(key) and key != "namespace" else f"metadata.{key}"
         line = "\n" + _format_code(
             f"{name}: {value if isinstance(value, str) else msgspec.json.encode(value).decode()}"
         )
-        if len(text) + len(line) >= TEXT_CHARACTERS_MAX:
-            return text + _ELLIPSIS
+        if len(text) + len(line) + len(commands) >= TEXT_CHARACTERS_MAX:
+            return text + _ELLIPSIS + commands
         text += line
-    return text
+    return text + commands
+
+
+def _format_approval_commands(event: Event) -> str:
+    """Return the lines that tell an approver how to review and approve a request, or "" if it needs no approval."""
+    is_waiting = event.type in {"control-group/request", "control-group/authorize"}
+    if not is_waiting or event.metadata.get("approved") != "false":
+        return ""
+    options = [f"-namespace={event.namespace}"] if event.namespace else []
+    arguments = shlex.join([*options, event.metadata["accessor"]])
+    return "".join(
+        f"\n{label}: {_format_code(f'strongroom approval {command} {arguments}')}"
+        for label, command in (("Review", "show"), ("Approve", "approve"))
+    )
 
 
 def _format_code(text: str) -> str:

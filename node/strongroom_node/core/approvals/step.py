@@ -58,7 +58,7 @@ NOT_APPROVED: Final = "request needs further approval"
 """Vault's message, which clients match."""
 
 _EVENT_TEXT_BYTES_MAX: Final = 512
-"""The size to which each free-text field of an event is truncated, so that all four fit into the event."""
+"""The size to which each free-text field of an event is truncated, so that all five fit into the event."""
 
 
 @dataclass(slots=True)
@@ -106,10 +106,12 @@ class ApprovalStep:
         """Add the event `control-group/<action>` to a transaction."""
         if not self._events.is_enabled:
             return
+        approvers = self.approvers
         texts = {
             "request_path": pending.path,
-            "requester": pending.requester.entity_name or pending.display_name,
+            "requester": approvers.format_name(pending.requester) or pending.display_name,
             "entity_name": actor.entity_name,
+            "entity_display_name": approvers.format_name(actor),
             "reason": actor.reason,
         }
         metadata = {
@@ -118,10 +120,10 @@ class ApprovalStep:
             "modified": "false",
             "accessor": pending.accessor,
             "request_operation": pending.operation.value,
-            "approved": "true" if self.approvers.is_approved(pending, pending.factors) else "false",
+            "approved": "true" if approvers.is_approved(pending, pending.factors) else "false",
             **{name: text.encode()[:_EVENT_TEXT_BYTES_MAX].decode(errors="ignore") for name, text in texts.items()},
         }
-        self._events.emit_to_audience(tx, f"control-group/{action}", metadata, list_audience(self.approvers, pending))
+        self._events.emit_to_audience(tx, f"control-group/{action}", metadata, list_audience(approvers, pending))
 
     def deny_in_transaction(self, tx: Transaction, pending: PendingRequest, denier: Participant) -> None:
         """Deny a request permanently, unless it is already denied."""
