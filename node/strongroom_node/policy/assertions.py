@@ -11,7 +11,7 @@ from strongroom_node.policy.acl import ACL, ROOT_POLICY, PolicySet
 from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS, IMMUTABLE_POLICIES
 from strongroom_node.policy.explain import explain
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
-from strongroom_node.policy.query import Query, decide
+from strongroom_node.policy.query import Query, decide, find_named_folder
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.summary import summarize
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
@@ -222,4 +222,7 @@ def _parse_request(test: _Test, text: str) -> Query:
     operations, path = _OPERATIONS[name], path.removeprefix("/")
     if operations[0] in LISTS:
         path = path.removesuffix("/") + "/"
-    return Query(operations, path, dict(pair.split("=", 1) for pair in pairs), needs_sudo=needs_sudo)
+    query = Query(operations, path, dict(pair.split("=", 1) for pair in pairs), needs_sudo=needs_sudo)
+    if find_named_folder(query) is not None:  # `deny` would pass although paths below the folder are allowed
+        raise PolicyTestsInvalid(f'{test.location}: "{text}" must name one exact path, not a folder or a pattern')
+    return query

@@ -1,5 +1,6 @@
 """A routed request, and an ACL's decision on it, with `sudo`, canonical names and equivalent requests. No I/O."""
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import zip_longest
@@ -17,6 +18,8 @@ from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import LISTS, Operation
 
 _DUMMY_RULE: Final = PathRule("", capability.READ)
+_PATTERN_SYNTAX: Final = re.compile(r"(?<![^/])\+(?![^/])|\*(?![^/])|\{\{\s*identity\.")
+"""Matches the segment `+`, a `*` that ends a segment, and the start of a template."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +53,23 @@ class Query:
         if self.canonicalizer is None:
             return acl, self.path
         return acl.with_canonical_names(self.canonicalizer), self.canonicalizer.canonicalize(self.path)
+
+
+def find_pattern_folder(path: str) -> str | None:
+    """Return the folder before a path's first wildcard or template, or None if it has neither."""
+    match = _PATTERN_SYNTAX.search(path)
+    return None if match is None else path[: path.rfind("/", 0, match.start()) + 1]
+
+
+def find_named_folder(query: Query) -> str | None:
+    """Return the folder of a query that names a pattern, or a folder that it does not list. Otherwise return None.
+
+    An ACL takes such a path literally, so its decision says nothing about the paths that were meant.
+    """
+    folder = find_pattern_folder(query.path)
+    if folder is None and query.path.endswith("/") and query.operations[0] not in LISTS:
+        return query.path
+    return folder
 
 
 def is_allowed(acl: ACL, query: Query, operation: Operation) -> bool:

@@ -1,5 +1,6 @@
 """`policy who` and `policy holders`. A holder is a role, user, group or entity to which a policy is attached."""
 
+import shlex
 from typing import Any, Final
 
 from strongroom_node.cli.command import Command
@@ -36,7 +37,9 @@ def _report_who_has_access(context: Context) -> int:
         rows = [[policy["name"], str(policy["line"]), policy["path"], policy["access"]] for policy in data["policies"]]
         _print_table(context, ("Policy", "Line", "Path", "Access"), rows)
     else:
-        streams.print_line('No policy but "root" allows this request.\n')
+        folder = shlex.quote(data["path"].removesuffix("/") + "/")
+        streams.print_line('No policy but "root" allows this request.')
+        streams.print_line(escape_controls(f"If the path is a folder, run: strongroom policy review {folder}") + "\n")
     if data["holders"]:
         rows = [
             [holder["path"], ", ".join(holder["policies"]), holder["access"], *_format_usage(holder)]
@@ -101,7 +104,7 @@ WHO: Final = Command(
     "[options] OPERATION PATH",
     """Shows the policies that allow a request, the roles, users, groups and entities that hold
 them, and the callers that sent it. OPERATION and PATH are those of "policy explain".
-Needs sudo on sys/who.
+For a folder, use "policy review". Needs sudo on sys/who.
 
     $ vault policy who read secret/data/team/db""",
     _report_who_has_access,

@@ -25,6 +25,7 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.mounts.table import PROTECTED_PATHS
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.identity.display_names import find_display_name
+from strongroom_node.policy.query import find_pattern_folder
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.names.equivalents import Reach
@@ -60,6 +61,8 @@ async def find_entries(engine: SystemEngine, request: Request, keywords: tuple[s
     """Search the audit logs of all nodes, and merge the results. `keywords` selects the records that contain one."""
     core, query = engine.core, _parse_query(engine, request)
     patterns = build_patterns(engine.components.descendants, query.paths[0])
+    if query.paths[0].startswith("v1/") and not patterns.mount_points:
+        raise BadRequest('path must not start with "v1/", which audit entries omit; for a former mount, search for v1*')
     audit_filter = AuditFilter(engine, request, patterns)
     query = msgspec.structs.replace(
         query, paths=await audit_filter.select_patterns(), keywords=keywords, mount_points=patterns.mount_points
@@ -223,6 +226,8 @@ def _parse_query(engine: SystemEngine, request: Request) -> SearchQuery:
     path, limit = request.get("path", "").removeprefix("/"), request.get("limit")
     if not path or not path.isprintable():
         raise BadRequest("path must be an API path, or a prefix that ends with *")
+    if (folder := find_pattern_folder(path.removesuffix("*"))) is not None:
+        raise BadRequest(f"the only wildcard of path is a final *; search for {folder}*")
     if not 1 <= limit <= ENTRIES_MAX:
         raise BadRequest(f"limit must be between 1 and {ENTRIES_MAX}")
     start_time, end_time = _parse_time(request, "from"), _parse_time(request, "to")

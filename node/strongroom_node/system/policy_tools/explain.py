@@ -5,6 +5,7 @@ a secret exists.
 """
 
 import ipaddress
+import shlex
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -20,7 +21,7 @@ from strongroom_node.policy.builtin import IMMUTABLE_POLICIES
 from strongroom_node.policy.explain import Explanation, Reason, explain, update_reason_if_granted
 from strongroom_node.policy.limits import get_bytes_max
 from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text
-from strongroom_node.policy.query import Query, find_blocking_equivalent, is_allowed
+from strongroom_node.policy.query import Query, find_blocking_equivalent, find_named_folder, is_allowed
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
 from strongroom_node.policy.summary import describe_explanation
 from strongroom_node.policy.template import IdentityContext
@@ -65,7 +66,7 @@ _PRECEDENCE: Final = (
 )
 """If policies of several namespaces apply, the namespace whose reason comes first here explains the decision."""
 
-_NO_MOUNT_HINT: Final = "No mount serves this path, so an allowed request returns 404."
+NO_MOUNT_HINT: Final = "No mount serves this path, so an allowed request returns 404."
 API_PREFIX_HINT: Final = 'The path starts with "v1/", which is not part of the paths in policies. Remove it.'
 _NO_VISIBLE_MOUNT_HINT: Final = (
     "The token has no access to a mount at this path. If the mount is KV version 2, the API path has "
@@ -112,6 +113,7 @@ async def explain_request(engine: SystemEngine, request: Request) -> Response:
         target_components.descendants.require_unlocked()
         viewer = None if has_sudo else await target_components.authorizers.load(request)
         target = route_query(_find_visible_route(target_components, path, viewer), replace(query, path=path))
+        require_exact_path(target, query.path.removesuffix(path))
         subject = _resolve_subject(target_components, token_entry, _parse_address(request))
         caller_info_paths = target_components.router.list_caller_info_paths()
     if proposed:
@@ -131,7 +133,7 @@ async def explain_request(engine: SystemEngine, request: Request) -> Response:
     elif target.route is None:
         # If the request is allowed, the hint leaks nothing: the 404 would reveal the missing mount anyway.
         data["hints"].append(
-            _NO_MOUNT_HINT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT_HINT
+            NO_MOUNT_HINT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT_HINT
         )
     missing_policies = [name for layer in subject.layers for name in layer.missing if name not in layer.policies]
     data["hints"] += [f'The policy "{name}" does not exist, and grants nothing.' for name in missing_policies]
@@ -150,6 +152,17 @@ def parse_query(request: Request) -> Query:
     if operations[0] in LISTS:
         path = path.removesuffix("/") + "/"
     return Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
+
+
+def require_exact_path(target: RoutedQuery, namespace_path: str = "") -> None:
+    """Raise BadRequest if a query names a folder or a pattern. `namespace_path` is the prefix that its path lacks."""
+    if (folder := find_named_folder(target.query)) is not None:
+        command = shlex.join(filter(None, ("strongroom", "policy", "review", folder)))
+        scope = f" in the namespace {namespace_path}" if namespace_path else ""
+        raise BadRequest(
+            "path must be one exact path, not a folder or a pattern. "
+            f"To see who has access below a folder, run{scope}: {command}"
+        )
 
 
 def _find_visible_route(components: Components, path: str, viewer: Authorizer | None) -> Route | None:

@@ -7,7 +7,7 @@ import heapq
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.core.mounts.query_routing import find_route, route_query
+from strongroom_node.core.mounts.query_routing import RoutedQuery, find_route, route_query
 from strongroom_node.expiration.owners import Owner
 from strongroom_node.policy.access import Access, decide_access, reduce_policy
 from strongroom_node.policy.acl import compile_policies
@@ -25,9 +25,11 @@ from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
 from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_if_large
 from strongroom_node.system.policy_tools.explain import (
     API_PREFIX_HINT,
+    NO_MOUNT_HINT,
     REQUEST_FIELDS,
     has_api_prefix,
     parse_query,
+    require_exact_path,
     suggest_api_path,
 )
 from strongroom_node.system.policy_tools.holders import iter_holders
@@ -51,15 +53,10 @@ async def report_access(engine: SystemEngine, request: Request) -> Response:
     usage, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
     query = parse_query(request)
     target = route_query(find_route(engine.components.router, query.path), query)
+    require_exact_path(target)
     query = target.query
-    suggested_path = suggest_api_path(target)
-    if suggested_path:
-        usage.warnings.append('The mount is KV version 2: its API paths have "data/" or "metadata/" after the mount.')
-    if has_api_prefix(target):
-        suggested_path = query.path.removeprefix("v1/")
-        usage.warnings.append(API_PREFIX_HINT)
-    if target.declaration is not None and not target.declaration.needs_policy:
-        usage.warnings.append("This path is not subject to ACL policies.")
+    suggested_path = query.path.removeprefix("v1/") if has_api_prefix(target) else suggest_api_path(target)
+    usage.warnings += filter(None, [_find_path_warning(engine, target)])
     policies = await _load_matching_policies(engine, query)
     access_by_policy = {
         name: access
@@ -101,6 +98,23 @@ async def report_access(engine: SystemEngine, request: Request) -> Response:
         has_usage=callers is not None,
         totals=totals,
     )
+
+
+def _find_path_warning(engine: SystemEngine, target: RoutedQuery) -> str:
+    """Return why the report on a path may not mean what its reader expects, or ""."""
+    path = target.query.path
+    if namespace_path := path.removesuffix(engine.components.descendants.locate(path)[1]):
+        return (
+            f"The path is in the namespace {namespace_path}, whose policies and callers are not included. "
+            "Repeat the request there."
+        )
+    if target.route is None:
+        return API_PREFIX_HINT if has_api_prefix(target) else NO_MOUNT_HINT
+    if suggest_api_path(target):
+        return 'The mount is KV version 2: its API paths have "data/" or "metadata/" after the mount.'
+    if target.declaration is not None and not target.declaration.needs_policy:
+        return "This path is not subject to ACL policies."
+    return ""
 
 
 async def list_policy_holders(engine: SystemEngine, request: Request) -> Response:

@@ -206,6 +206,7 @@ async def report_stale(engine: SystemEngine, request: Request) -> Response:
     query, usage = UsageQuery(engine, await engine.components.authorizers.load(request)), engine.components.usage
     await query.start(request.get("days") * DAY, STALE_DAYS_MAX * DAY)
     cutoff = query.since // DAY * DAY  # only the day of a read is stored
+    has_secrets = False
 
     def add_reads(reads: dict[KVSecretRef, int], chunk: list[Counter]) -> None:
         for secret, time in usage.last_reads.iter_reads(chunk):
@@ -217,6 +218,8 @@ async def report_stale(engine: SystemEngine, request: Request) -> Response:
         return max(recent_reads.get(secret, 0), usage.last_reads.get(secret))
 
     def describe(mount: Mount, view: StorageView, name: str, visibility: Visibility) -> dict[str, Any] | None:
+        nonlocal has_secrets
+        has_secrets = True
         last_read = get_last_read(KVSecretRef(mount.accessor, name))
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
         version = None if secret is None else secret.get_version(secret.current_version)
@@ -234,6 +237,10 @@ async def report_stale(engine: SystemEngine, request: Request) -> Response:
             "without their paths. A listed secret may have been read."
         )
     results, cursor = await scan_secrets(engine, request, query.authorizer, describe)
+    if request.get("path") and not (has_secrets or cursor or request.get("after")):
+        query.warnings.append(
+            'Nothing was checked: the token sees no secret below the path. Name a folder without "data/" or wildcards.'
+        )
     return query.build_response(counting_began=format_time(query.counting_since), results=results, next=cursor)
 
 
