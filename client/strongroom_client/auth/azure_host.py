@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_client.errors import CredentialsUnavailable
 
 METADATA_URL: Final = "http://169.254.169.254"
@@ -117,7 +118,7 @@ def _fetch_library_token(source: str, scope: str, client_id: str, authority: str
 
         from strongroom_client.auth._host_cas import create_requests_session  # noqa: PLC0415
     except ImportError:
-        message = f'{source} is set, which requires azure-identity: install the optional dependency group "azure"'
+        message = f"{source} is set, which requires azure-identity: {format_install_hint('azure')}"
         raise CredentialsUnavailable(message) from None
     options: dict[str, Any] = {"connection_timeout": TIMEOUT_SECONDS, "read_timeout": TIMEOUT_SECONDS, "retry_total": 1}
     options["session"] = create_requests_session()  # the credential closes it

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_client.errors import CredentialsUnavailable
 
 CLOUD_PLATFORM_SCOPE: Final = "https://www.googleapis.com/auth/cloud-platform"
@@ -44,7 +45,7 @@ def open_transport() -> Iterator[Any]:
 
         from strongroom_client.auth._host_cas import create_requests_session  # noqa: PLC0415
     except ImportError:
-        message = 'loading GCP credentials requires google-auth: install the optional dependency group "gcp"'
+        message = f"loading GCP credentials requires google-auth: {format_install_hint('gcp')}"
         raise CredentialsUnavailable(message) from None
     transport = Request(create_requests_session())
     try:

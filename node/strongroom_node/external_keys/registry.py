@@ -4,6 +4,7 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest
 
@@ -24,7 +25,7 @@ async def load_provider(name: str) -> Provider:
     if name not in BUILTIN:
         raise BadRequest(f"unknown plugin: {name[:64]}; available: {', '.join(BUILTIN)}")
     if name == "pkcs11" and find_spec("pkcs11") is None:
-        raise BadRequest('python-pkcs11 is missing: install the optional dependency group "pkcs11"')
+        raise BadRequest(f"python-pkcs11 is missing: {format_install_hint('pkcs11')}")
     await import_in_thread(BUILTIN[name])
     provider: Provider = import_module(BUILTIN[name]).PROVIDER
     return provider

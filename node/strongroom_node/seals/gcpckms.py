@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 import structlog
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_node.sdk.cloud.gcp.client import (
     KEY_FILE_CHARACTERS_MAX,
     GCPClient,
@@ -159,7 +160,7 @@ def _load_credentials(stanza: SealStanza) -> ServiceAccountKey | None:
     source = stanza.get_string("credentials")
     if not source:
         if find_spec("google") is None or find_spec("google.auth") is None:
-            raise stanza.build_error('set credentials, or install the optional dependency group "gcp" (google-auth)')
+            raise stanza.build_error(f"google-auth is missing: set credentials, or {format_install_hint('gcp')}")
         return None
     try:
         if not source.lstrip("\ufeff \t\r\n").startswith("{"):

@@ -4,6 +4,7 @@ import os
 from importlib.util import find_spec
 from pathlib import Path
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_node.backup.object_stores.buckets import Bucket
 from strongroom_node.backup.object_stores.directory import DirectoryObjectStore
 from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport
@@ -13,7 +14,7 @@ from strongroom_node.sdk.errors import BadRequest
 def require_cloud_support() -> None:
     """Raise BadRequest unless the library for S3, Azure and Google Cloud Storage is installed."""
     if find_spec("obstore") is None:
-        raise BadRequest('object storage needs the optional dependency group "backup": install strongroom[backup]')
+        raise BadRequest(f"object storage needs obstore: {format_install_hint('backup')}")
 
 
 def open_object_store(

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from importlib.util import find_spec
 from typing import Any, Final
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_node.seals.awskms.settings import is_same_key, read_settings
 from strongroom_node.seals.kms import KMSSeal
 from strongroom_node.seals.registry import SealType
@@ -24,7 +25,7 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     stanza = SealStanza(KIND, settings)
     parsed_settings = read_settings(stanza)
     if find_spec(SDK) is None:
-        raise stanza.build_error(f'the AWS SDK is missing: install the optional dependency group "{KIND}"')
+        raise stanza.build_error(f"the AWS SDK is missing: {format_install_hint(KIND)}")
     from strongroom_node.seals.awskms.keys import AWSKeyService  # noqa: PLC0415 -- loads the SDK
 
     return KMSSeal(KIND, AWSKeyService(parsed_settings), is_same_key)

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import structlog
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_node.seals.kms import KMSSeal
 from strongroom_node.seals.pkcs11.settings import UNUSED_SETTINGS, read_settings
 from strongroom_node.seals.registry import SealType
@@ -24,7 +25,7 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     stanza = SealStanza(KIND, settings)
     parsed_settings = read_settings(stanza)
     if find_spec("pkcs11") is None:
-        raise stanza.build_error(f'python-pkcs11 is missing: install the optional dependency group "{KIND}"')
+        raise stanza.build_error(f"python-pkcs11 is missing: {format_install_hint(KIND)}")
     for name, reason in UNUSED_SETTINGS.items():
         if stanza.get_string(name):
             _log.warning("seal setting has no effect", setting=name, reason=reason)

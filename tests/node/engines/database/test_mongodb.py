@@ -172,7 +172,7 @@ async def test_invalid_write_concern_is_rejected(node):
 async def test_missing_driver_is_reported_with_the_name_of_the_extra(node, monkeypatch):
     monkeypatch.setattr(mongodb, "find_spec", lambda _name: None)
     error = await node.expect_error("update", "database/config/m", "root", CONNECTION | {"verify_connection": True})
-    assert "strongroom[mongodb]" in str(error)
+    assert '"mongodb" (see "Extras" in the manual' in str(error)
 
 
 def test_manual_names_the_oldest_server_that_the_driver_supports():

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from importlib.util import find_spec
 from typing import Final
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_node.engines.database.plugins.mongodb_statements import parse_user_statement
 from strongroom_node.engines.database.plugins.mongodb_url import parse_mongodb_url
 from strongroom_node.engines.database.plugins.port import (
@@ -51,9 +52,7 @@ class MongoDB:
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> DatabaseSession:
         """Connect and log in."""
         if find_spec("pymongo") is None:
-            raise SystemRejected(
-                "the MongoDB driver is not installed on this node: install strongroom[mongodb] on every node"
-            )
+            raise SystemRejected(f"the MongoDB driver is missing: on every node, {format_install_hint('mongodb')}")
         from strongroom_node.engines.database.plugins.mongodb_session import open_session  # noqa: PLC0415 - optional
 
         return await open_session(address, username, password, tls)

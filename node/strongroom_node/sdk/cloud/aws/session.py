@@ -6,6 +6,7 @@ import re
 from typing import Any
 
 from strongroom_client.common.aws_signature import AWSKeys
+from strongroom_client.common.extras import format_install_hint
 from strongroom_node.sdk.cloud.aws.partitions import REGION
 from strongroom_node.sdk.cloud.environment import read_variable
 from strongroom_node.sdk.errors import UpstreamFailed
@@ -28,7 +29,7 @@ def create_session(*, region: str = "", profile: str = "", credentials_file: str
 
         from strongroom_node.sdk.cloud.aws.transport import SDKTransport  # noqa: PLC0415
     except ModuleNotFoundError:  # only Linux has it by default
-        raise UpstreamFailed('the AWS SDK is missing: install the optional dependency group "awskms"') from None
+        raise UpstreamFailed(f"the AWS SDK is missing: {format_install_hint('awskms')}") from None
     logging.getLogger("aiobotocore.credentials").setLevel(logging.ERROR)  # its warnings quote providers' responses
     # The SDK takes an empty variable, as templates leave it, for the name of a profile.
     profile_variables = [name for name in ("AWS_DEFAULT_PROFILE", "AWS_PROFILE") if os.environ.get(name)]

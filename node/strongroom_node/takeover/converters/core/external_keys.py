@@ -3,6 +3,7 @@
 from importlib import import_module
 from typing import Any, Final
 
+from strongroom_client.common.extras import format_install_hint
 from strongroom_node.external_keys.provider import Provider, parse_settings
 from strongroom_node.external_keys.records import CONFIGS, KEYS, KeyMapping, ProviderConfig
 from strongroom_node.external_keys.registry import BUILTIN
@@ -51,7 +52,7 @@ def _check_config(namespace: SourceNamespace, item: Item, config: ProviderConfig
     try:
         provider: Provider = import_module(BUILTIN[config.plugin]).PROVIDER
     except ImportError:
-        raise Omitted(f"the optional dependency group strongroom[{config.plugin}] is not installed") from None
+        raise Omitted(f"a library is missing: {format_install_hint(config.plugin)}") from None
     with omit_on_error("it has settings that its plugin does not support"):
         parse_settings(provider.config_fields, config.values)
     return provider
