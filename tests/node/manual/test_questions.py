@@ -68,6 +68,7 @@ PAGE_BY_QUESTION = {
     "copy secrets from staging to prod": "operations/secret-tools",
     "shut down a node for maintenance": "operations/nodes",
     "k8s login": "operations/kubernetes",
+    "Can approvals be sent to Slack?": "reference/webhooks",
 }
 SECTION_BY_QUESTION = {
     "import a .env file": "operations/secret-tools#import-and-export-files",
@@ -90,6 +91,7 @@ SECTION_BY_QUESTION = {
     "revoke the root token": "operations/administrators#revoke-the-root-token",
     "is it production ready?": "evaluate#is-it-ready-for-production",
     "how many secrets can it hold": "evaluate#capacity-and-scale",
+    "encrypt credit card numbers": "reference/engines/transit",
     "uninstall": "reference/installation#uninstall",
 }
 """A newcomer's questions, each with the section that answers it."""
