@@ -28,6 +28,9 @@ DATA_CACHE_SIZE: Final = 4096
 CACHED_DATA_BYTES_MAX: Final = 4096
 """Limits for the cache of hashed response data: the number of entries, and the size of each."""
 
+PENDING_WARNING: Final = "approval required: the request has not run; unwrap the wrapping token once it is approved"
+"""The warning of a request that waits for approval. In files of 0.9.0 and earlier, only this text identifies one."""
+
 _SECRET_HEADERS: Final = frozenset({"authorization", "cookie", "x-vault-token"})
 """Headers that are hashed even if the configuration asks for their plain value."""
 
@@ -55,6 +58,19 @@ class ShareEvent(msgspec.Struct, frozen=True):
     shared_at: str
     mount_point: str = ""
     mount_accessor: str = ""
+
+
+class ApprovalHold(msgspec.Struct, frozen=True):
+    """A request that did not run because it needs approval, with the reason that its sender gave.
+
+    As the `source` of a response without data, it becomes the entry's `response.approval`.
+    """
+
+    status: str
+    reason: str = ""
+
+
+_MEMBER_BY_SOURCE_TYPE: Final[dict[type, str]] = {ShareEvent: "share", SCIMWrite: "scim", ApprovalHold: "approval"}
 
 
 class _CallerMountPart(msgspec.Struct, frozen=True, array_like=True):
@@ -308,10 +324,8 @@ class EntryBuilder:
         else:
             if response.raw is not None:
                 members["data"] = self._format_raw_response(response.raw)
-            if isinstance(response.source, ShareEvent):
-                members["share"] = response.source
-            elif isinstance(response.source, SCIMWrite):
-                members["scim"] = response.source
+            if name := _MEMBER_BY_SOURCE_TYPE.get(type(response.source)):
+                members[name] = response.source
         if response.auth is not None:
             members["auth"] = self._format_issued_token(response.auth)
         if response.secret is not None and response.secret.lease_id:

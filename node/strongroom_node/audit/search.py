@@ -15,7 +15,7 @@ import msgspec
 
 from strongroom_node.audit.callers import parse_login_metadata
 from strongroom_node.audit.devices.file import AllowedDirectories, get_file_path
-from strongroom_node.audit.entry import ShareEvent
+from strongroom_node.audit.entry import PENDING_WARNING, ApprovalHold, ShareEvent
 from strongroom_node.audit.files.coverage import RecordStamp, UncoveredPeriod, clip_periods, format_time
 from strongroom_node.audit.files.file_set import ATTEMPTS_MAX, LogFileSet, describe_error
 from strongroom_node.audit.files.scan import BackwardScan, LogChanged, ScanPosition
@@ -56,6 +56,7 @@ class Access(msgspec.Struct, frozen=True):
     """One audited request. `path` starts at the root namespace; `namespace` ends with a slash, or is empty.
 
     An operation on a share link has the path of the shared secret, and the link's `shared_by` and `shared_at`.
+    A request that is `held` was allowed only with an approval, and did not run. `reason` is its sender's.
     """
 
     time: str
@@ -75,6 +76,8 @@ class Access(msgspec.Struct, frozen=True):
     username: str = ""
     mount_point: str = ""
     mount_accessor: str = ""
+    held: bool = False
+    reason: str = ""
 
     @property
     def is_share_without_mount(self) -> bool:
@@ -154,6 +157,12 @@ class _Request(msgspec.Struct):
 
 class _Response(msgspec.Struct, frozen=True):
     share: ShareEvent | None = None
+    approval: ApprovalHold | None = None
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def is_held(self) -> bool:
+        return self.approval is not None or self.warnings == (PENDING_WARNING,)
 
 
 class _Record(msgspec.Struct):
@@ -330,4 +339,6 @@ def _build_access(record: _Record) -> Access:
         username=username,
         mount_point=request.mount_point,
         mount_accessor=request.mount_accessor,
+        held=record.response.is_held,
+        reason=record.response.approval.reason if record.response.approval else "",
     )

@@ -59,6 +59,14 @@ _NO_MEDIA_TYPES: frozenset[str] = frozenset()
 _RETRYABLE_ERRORS = (TooManyRequests, Unavailable, AuditFailed)
 
 
+class _RequestHeld(Exception):
+    """Ends a request that needs approval. An exception, so that all other requests need no further check."""
+
+    def __init__(self, response: Response) -> None:
+        super().__init__()
+        self.response = response
+
+
 class ForeignTokenChecker(Protocol):
     """Detects tokens that were issued outside a namespace and its ancestors."""
 
@@ -126,13 +134,11 @@ class Pipeline:
             response = await self._call_engine(request, route)
             if response is not None and route is not None and _needs_postprocessing(request, response):
                 response = await self._postprocess_response(request, route, response)
+        except _RequestHeld as held:
+            await self._record_early_end(request, held.response, None)
+            return held.response
         except BaseException as error:  # a canceled request is audited too: it may have had effects
-            if isinstance(error, TooManyRequests):
-                components.usage.requests.count_over_quota(request)
-            elif not isinstance(error, NotActive):  # the active node counts a request that is forwarded
-                components.usage.count(request)
-            if components.audit.must_audit_response(request):
-                await components.audit.audit_response(request, None, error)
+            await self._record_early_end(request, None, error)
             raise
         finally:
             if request.auth is not None and request.auth.num_uses == LAST_USE:
@@ -141,6 +147,20 @@ class Pipeline:
         if components.audit.must_audit_response(request):
             await components.audit.audit_response(request, response, None)
         return response
+
+    async def _record_early_end(self, request: Request, response: Response | None, error: BaseException | None) -> None:
+        """Count and audit a request that has failed or is held."""
+        components = self._components
+        if isinstance(error, TooManyRequests):
+            components.usage.requests.count_over_quota(request)
+        elif isinstance(error, NotActive):
+            pass  # the active node counts a request that is forwarded
+        elif request.is_allowed and request.approval is not None:  # it is reset before an approved request runs
+            components.usage.requests.count_held(request)
+        else:
+            components.usage.count(request)
+        if components.audit.must_audit_response(request):
+            await components.audit.audit_response(request, response, error)
 
     # --- route: find the declaration, so that later steps know what the path requires ----------------
 
@@ -338,9 +358,9 @@ class Pipeline:
             _truncate_list_or_raise_not_found(response.data, request.page_limit)
 
     async def _run_with_approval(self, request: Request, route: Route) -> Response | None:
-        """Store a request that needs approval. If it is already approved, consume the approval and run it."""
+        """Consume a request's approval and run it. If it has none, store the request and raise _RequestHeld."""
         if (deferral := await self._components.approvals.defer_or_claim(request, route.mount)) is not None:
-            return deferral
+            raise _RequestHeld(deferral)
         request.approval = None
         return await self._call_engine(request, route)
 

@@ -17,6 +17,7 @@ from strongroom_node.usage.totals import (
     ANCESTOR_NAMESPACE_CALLER,
     ANONYMOUS,
     CHUNK_COUNTERS_MAX,
+    HELD_PREFIX,
     LOGIN,
     OVER_QUOTA,
     WATCH,
@@ -175,6 +176,11 @@ class RequestCounter:
         """Count a request that a quota has rejected. Call this in place of `count`."""
         if self._process.is_enabled:
             self._count_uncached(request, OVER_QUOTA, is_allowed=False)
+
+    def count_held(self, request: Request) -> None:
+        """Count a request that needs approval and has not run. Call this in place of `count`."""
+        if self._process.is_enabled:
+            self._count_uncached(request, HELD_PREFIX + request.operation, is_allowed=False)
 
     def count_login(self, entry: TokenEntry) -> None:
         """Count a token that a login has issued."""

@@ -25,6 +25,12 @@ OVER_QUOTA: Final = "over-quota"
 Its counters are not allowed, so no report takes them for an access.
 """
 
+HELD_PREFIX: Final = "held-"
+"""The prefix of the operation of requests that did not run for lack of approval, as in `held-read`.
+
+Their counters are not allowed either. A request that runs after its approval is counted again, without the prefix.
+"""
+
 CHUNK_COUNTERS_MAX: Final = 1000
 """Counters per record or message, which take about 2 ms to encode or to merge."""
 
@@ -67,7 +73,10 @@ class PathKind(IntEnum):
 
 
 class CounterKey(msgspec.Struct, frozen=True, gc=False):
-    """The key of a counter within one namespace. `operation` is an `Operation`, LOGIN, WATCH or OVER_QUOTA."""
+    """The key of a counter within one namespace.
+
+    `operation` is LOGIN, WATCH, OVER_QUOTA, or an `Operation` with or without HELD_PREFIX.
+    """
 
     caller: Caller
     operation: str
@@ -76,9 +85,20 @@ class CounterKey(msgspec.Struct, frozen=True, gc=False):
     is_allowed: bool
 
     @property
+    def is_held(self) -> bool:
+        """Return whether policies allowed the requests only with an approval, which they did not have."""
+        return self.operation.startswith(HELD_PREFIX)
+
+    @property
     def is_denied(self) -> bool:
         """Return whether the requests were rejected for their token or its policies, and not by a quota."""
-        return not self.is_allowed and self.operation != OVER_QUOTA
+        return not (self.is_allowed or self.is_held or self.operation == OVER_QUOTA)
+
+    def without_hold(self) -> CounterKey:
+        """Return the key under which the requests would have been counted if they had needed no approval."""
+        if not self.is_held:
+            return self
+        return msgspec.structs.replace(self, operation=self.operation.removeprefix(HELD_PREFIX), is_allowed=True)
 
 
 class Total(msgspec.Struct, frozen=True, array_like=True, gc=False):

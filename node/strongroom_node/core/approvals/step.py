@@ -12,6 +12,7 @@ from urllib.parse import unquote
 import msgspec
 from multidict import CIMultiDict
 
+from strongroom_node.audit.entry import PENDING_WARNING, ApprovalHold
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.approvals.approvers import Approvers
 from strongroom_node.core.approvals.audience import EVENT_PATH, list_audience
@@ -199,8 +200,8 @@ class ApprovalStep:
             info, pending = self.store.create_in_transaction(tx, draft, ttl, encoded_request, data)
             self.emit_event(tx, "request", pending, requester)
         await tx.commit()
-        warning = "approval required: the request has not run; unwrap the wrapping token once it is approved"
-        return Response(wrap_info=info, warnings=[warning], headers={APPROVAL_HEADER: "pending"})
+        hold = ApprovalHold("pending", requester.reason)
+        return Response(wrap_info=info, warnings=[PENDING_WARNING], headers={APPROVAL_HEADER: hold.status}, source=hold)
 
     async def _claim(self, request: Request, entry: TokenEntry, key: str, decision: Decision | None) -> None:
         """Delete an approved request, and wait until that is committed. Raises BadRequest or PermissionDenied."""
@@ -273,13 +274,11 @@ def _is_report_only(request: Request) -> bool:
 
 
 def _build_approval_required_response(request: Request) -> Response:
-    """Build the response that reports that approval is required, for a request that is neither stored nor run.
-
-    The response is already encoded, because response wrapping would otherwise drop its header.
-    """
+    """Build the response that reports that approval is required, for a request that is neither stored nor run."""
+    hold = ApprovalHold("required")
     warning = f"approval required: the request has not run; send it without {APPROVAL_HEADER} to request approval"
     body = msgspec.json.encode(build_envelope_dict(request.id, Response(warnings=[warning])))
-    return Response(raw=EncodedResponse(200, body), headers={APPROVAL_HEADER: "required"})
+    return Response(raw=EncodedResponse(200, body), headers={APPROVAL_HEADER: hold.status}, source=hold)
 
 
 def _encode_without_mfa(request: Request) -> bytes:

@@ -85,7 +85,8 @@ class FloodCheck:
         async for namespace_id, key, requests in iter_time_sliced(usage.iter_unflushed(), _COUNTER_COST):
             owner = key.caller.owner
             if any(owner) or not key.path.startswith("auth/"):  # a login is counted again, for its new token
-                counts[_Sender(namespace_id, owner)][_Target(key.operation, key.path, key.is_allowed)] += requests
+                sent = key.without_hold()  # a quota limits held requests like allowed ones
+                counts[_Sender(namespace_id, owner)][_Target(sent.operation, sent.path, sent.is_allowed)] += requests
         previous, self._previous_counts = self._previous_counts, counts
         return {sender: targets - previous[sender] async for sender, targets in iter_time_sliced(list(counts.items()))}
 

@@ -146,7 +146,7 @@ class Report:
                 self._skip_audit_log(str(error))
                 return
             for entry in page["entries"]:
-                if entry["allowed"] and not entry["error"]:
+                if entry["allowed"] and not (entry["error"] or entry["held"]):
                     self._add_audit_entry(entry)
             nodes |= {node["node_id"]: node for node in page["nodes"]}
             self._uncovered += [row for row in page["uncovered"] if row not in self._uncovered]

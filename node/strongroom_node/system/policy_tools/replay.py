@@ -6,9 +6,10 @@ so on would reveal the path through the totals.
 
 import collections
 import heapq
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 import msgspec
@@ -249,7 +250,8 @@ async def try_policies(engine: SystemEngine, request: Request) -> Response:
         counters = _parse_supplied_requests(engine, request.get("requests"))
     else:
         await query.start(request.get("since"))
-        counters = await query.load(lambda key: key.operation in _OPERATIONS and _may_have_policy(key.caller, proposed))
+        select = partial(_select_counters, proposed)
+        counters = (await engine.components.usage.counters.load(query.since, select)).totals
     if any(key.kind is PathKind.OVERFLOW and key.caller == ANONYMOUS for key in counters):
         query.warnings.append("The counters reached a limit, and some requests were counted without their callers.")
     if any(key.caller == ANCESTOR_NAMESPACE_CALLER for key in counters):
@@ -289,6 +291,14 @@ async def _describe_lifted_conditions(
             lifted = await run_in_thread_if_large(engine, pair, list_lifted_conditions, *pair, engine.components.now())
             rows += [{"policy": old.name, "path": path, "conditions": names} for path, names in lifted.items()]
     return rows
+
+
+def _select_counters(proposed: Mapping[str, StoredPolicy], chunk: list[Counter]) -> Iterator[Counter]:
+    """Yield the counters that the proposed policies may affect. They also decide the requests that were held."""
+    for counted_key, total in chunk:
+        key = counted_key.without_hold()
+        if key.operation in _OPERATIONS and _may_have_policy(key.caller, proposed):
+            yield key, total
 
 
 def _may_have_policy(caller: Caller, names: Mapping[str, object]) -> bool:

@@ -89,7 +89,7 @@ def _add_activities(activities: defaultdict[Owner, _Activity], chunk: list[Count
                 activity.denied += total.requests
             elif key.operation == OVER_QUOTA:
                 activity.over_quota += total.requests
-            elif key.path.startswith("auth/token/create"):
+            elif key.is_allowed and key.path.startswith("auth/token/create"):
                 activity.tokens_created += total.requests
 
 

@@ -56,7 +56,7 @@ async def report_requests(engine: SystemEngine, request: Request) -> Response:
             # Another node's clock may be ahead.
             start = min(total.last_time // interval_seconds * interval_seconds, latest_start)
             totals[start, "logins" if key.operation == LOGIN else "requests"] += total.requests
-            if not key.is_allowed:
+            if not (key.is_allowed or key.is_held):
                 totals[start, "denied" if key.is_denied else "over_quota"] += total.requests
 
     totals: collections.Counter[tuple[int, str]] = await engine.components.usage.counters.reduce(

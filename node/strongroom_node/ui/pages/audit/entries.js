@@ -17,7 +17,7 @@ import { describeUncovered } from "./coverage.js";
 
 export const FIND = "sys/audit-find";
 export const EXPLAIN = "sys/explain";
-export const RESULTS = { Allowed: "", Denied: "danger", Failed: "warning" };
+export const RESULTS = { Allowed: "", Held: "warning", Denied: "danger", Failed: "warning" };
 const STEP_ENTRIES_MAX = 1000; // the server's limit for each node
 const EXPORT_ENTRIES_MAX = 50_000; // about 10 MB
 const CSV_FIELDS = [
@@ -34,9 +34,10 @@ const CSV_FIELDS = [
 	"request_id",
 	"shared_by",
 	"shared_at",
+	"reason",
 ];
 
-const classify = ({ allowed, error }) => (!allowed ? "Denied" : error ? "Failed" : "Allowed");
+const classify = ({ allowed, error, held }) => (!allowed ? "Denied" : error ? "Failed" : held ? "Held" : "Allowed");
 
 // Steps overlap in time, and nodes that share a file report the same request.
 const mergeSteps = (entries) =>
@@ -106,6 +107,7 @@ const COLUMNS = [
 			h("span", null, row.operation, " ", h("code", { class: "muted" }, row.path)),
 			row.shared_at && h("p", { class: "help" }, describeShare(row)),
 			row.result === "Failed" && h("p", { class: "help" }, row.error),
+			row.held && h("p", { class: "help" }, "Not run: it needed approval. ", row.reason && `Reason: ${row.reason}`),
 		],
 	},
 	{ title: "Result", class: "audit-result", cell: (row) => Badge(RESULTS[row.result], row.result) },
