@@ -3,6 +3,7 @@
 import csv
 import io
 import tempfile
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -110,7 +111,14 @@ def test_usage_and_audit_pages_show_a_denied_request_and_escape_its_path(admin, 
         admin.click("Explain")
         admin.expect_title("Explain access")
         expect(page.locator("main .notice.danger")).to_be_visible()
-        admin.go("sys/audit-find")
+
+        group = 'control_group = { factor "ops" { identity { group_names = ["ops"]\n approvals = 1 } } }'
+        api.write("sys/policies/acl/intern", policy=f'path "=1+1/held" {{ capabilities = ["read"]\n {group} }}')
+        headers = {"X-Vault-Token": token, "X-Strongroom-Reason": "4711"}
+        urllib.request.urlopen(urllib.request.Request(f"{api.address}/v1/=1+1/held", headers=headers)).close()
+        admin.go("sys/audit-find?path=*&result=Held")
+        expect(find_row(admin, "=1+1/held")).to_contain_text("Reason: 4711")
+        assert [(row["result"], row["reason"]) for row in export_csv(admin)] == [("Held", "4711")]
         admin.click("Devices")
         confirm(admin, "Disable", "file")
         admin.expect_text("No audit device is enabled")
