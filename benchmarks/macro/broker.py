@@ -257,7 +257,7 @@ def main(arguments: list[str]) -> int:
         ca, roots = create_ca(directory)
         port = free_port()
         identity = write_server_identity(ca, directory / "upstream.pem", "localhost")
-        upstream = multiprocessing.Process(target=serve_upstream, args=(port, identity))
+        upstream = multiprocessing.get_context("fork").Process(target=serve_upstream, args=(port, identity))
         upstream.start()
         stack.callback(upstream.join)
         stack.callback(upstream.terminate)

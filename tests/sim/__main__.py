@@ -1,6 +1,7 @@
 """Run many schedules: `python -m sim --seeds 20000 --start 0 --jobs 2`, with `tests` on the path."""
 
 import argparse
+import multiprocessing
 import os
 import signal
 import sys
@@ -53,7 +54,7 @@ def main() -> int:
     if arguments.trace:
         results = map(run_schedule, seeds)
     else:
-        pool = ProcessPoolExecutor(arguments.jobs)
+        pool = ProcessPoolExecutor(arguments.jobs, multiprocessing.get_context("fork"))  # `__main__` is not importable
         results = pool.map(run_schedule, seeds, chunksize=max(1, min(50, arguments.seeds // arguments.jobs // 4)))
     for seed, violation, counts in results:
         for name, count in counts.items():
