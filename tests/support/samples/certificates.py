@@ -11,6 +11,7 @@ from cryptography.x509 import ocsp
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, NameOID
 
 CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
+CA_USAGE = x509.KeyUsage(True, *[False] * 4, True, True, False, False), True  # Python's default context requires one
 DAY = timedelta(days=1)
 
 
@@ -69,6 +70,8 @@ class SampleCA(Issued):
         key = key or ec.generate_private_key(ec.SECP256R1())
         signer = parent or Issued(None, key)
         constraints = (x509.BasicConstraints(ca=True, path_length=path_length), is_critical)
+        if not any(isinstance(extension, x509.KeyUsage) for extension, _ in extensions):
+            extensions = [CA_USAGE, *extensions]
         super().__init__(_sign(self.now, subject(name), key, signer, days, [constraints, *extensions]), key, parent)
 
     def issue(
