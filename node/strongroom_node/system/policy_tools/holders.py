@@ -25,7 +25,7 @@ _POLICY_FIELDS: Final = ("token_policies", "policies", "unregistered_user_polici
 """The fields in which the roles, users and mappings of auth methods name policies."""
 
 _ROLE_FIELDS: Final = frozenset(
-    {*_POLICY_FIELDS, "token_no_default_policy"}
+    {*_POLICY_FIELDS, "token_no_default_policy", "orphan"}
     | {f"{kind}_policies{suffix}" for kind in ("allowed", "disallowed") for suffix in ("", "_glob")}
 )
 
@@ -47,6 +47,9 @@ class PolicyHolder(NamedTuple):
     policy_names: tuple[str, ...]
     usage_key: tuple[str, str] | None
     entity_id: str = ""
+    mount_path: str = ""
+    is_orphan: bool = False
+    """Whether a token role creates orphans, which do not inherit their creator's entity."""
 
 
 async def is_policy_attached(engine: SystemEngine, request: Request, name: str) -> bool:
@@ -73,11 +76,9 @@ async def iter_holders(
     """Yield the roles, users, groups and entities to which one of `granting_policies` is directly attached."""
     if not (policy_names := frozenset(granting_policies)):
         return
-    async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
-        names = await _list_role_policies(values, granting_policies, with_globs=with_globs)
-        if not policy_names.isdisjoint(names):
-            is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
-            yield PolicyHolder("auth", path, names, None if is_group else (mount.path, name.lower()))
+    async with aclosing(iter_auth_holders(engine, request, granting_policies, with_globs=with_globs)) as holders:
+        async for holder in holders:
+            yield holder
     identity = engine.components.identity
     async for record in _iter_records(identity.view.sub_view(keys.GROUP)):
         group = decode_group(record)
@@ -90,6 +91,19 @@ async def iter_holders(
         if not policy_names.isdisjoint(entity.policies) and not entity.disabled:
             names = identity.get_policies(entity.id)
             yield PolicyHolder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
+
+
+async def iter_auth_holders(
+    engine: SystemEngine, request: Request, granting_policies: Collection[str], *, with_globs: bool = True
+) -> AsyncGenerator[PolicyHolder]:
+    """Yield the roles, users and mappings of auth methods to which one of `granting_policies` is attached."""
+    policy_names = frozenset(granting_policies)
+    async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
+        names = await _list_role_policies(values, granting_policies, with_globs=with_globs)
+        if not policy_names.isdisjoint(names):
+            usage_key = None if path.startswith(_GROUP_MAPPINGS, len(mount.path)) else (mount.path, name.lower())
+            is_orphan = bool(values.get("orphan"))
+            yield PolicyHolder("auth", path, names, usage_key, mount_path=mount.path, is_orphan=is_orphan)
 
 
 async def _list_role_policies(
@@ -105,6 +119,8 @@ async def _list_role_policies(
         [*(values.get(field) or ()), *((with_globs and values.get(field + "_glob")) or ())]
         for field in ("allowed_policies", "disallowed_policies")
     )
+    if with_globs and denied and not allowed:  # as in Vault, such a token role allows every other policy
+        allowed = ["*"]
     names += [
         name
         async for name in iter_time_sliced(granting_policies if allowed else ())
