@@ -184,7 +184,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         watchers=node.watchers,
         events=services.events,
         event_feed=node.event_feed,
-        usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
+        usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now, identity=identity, router=router),
         sync=services.sync,
         external_keys=services.external_keys,
         takeover_hold=node.takeover_hold,

@@ -1,4 +1,4 @@
-"""The usage data of one namespace: request counts, the last read time of each KV secret, and censuses.
+"""The usage data of one namespace: request counts, the last read or activity of each object, and censuses.
 
 A census is a periodic count of the namespace's tokens, leases, secrets and entities.
 """
@@ -6,26 +6,33 @@ A census is a periodic count of the namespace's tokens, leases, secrets and enti
 import weakref
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable
+from functools import partial
 from typing import Final
 
+from strongroom_node.core.mounts.query_routing import find_route
+from strongroom_node.core.mounts.router import Router
+from strongroom_node.core.mounts.setting_names import list_role_names
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.engines.kv.catalog import SECRET_KEY_PREFIXES, has_secret, is_kv_mount, is_versioned_mount
 from strongroom_node.expiration.key_scan import BACKGROUND_DELAY_FACTOR, count_keys, iter_key_pages
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import OwnedLease
+from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.usage.census import INTERVAL_SECONDS, CensusGroup, CensusStore, classify_lease
 from strongroom_node.usage.counting import ProcessCounters, RequestCounter
+from strongroom_node.usage.last_activity import Actor, LastActivity
 from strongroom_node.usage.last_reads import KVSecretRef, LastReads
-from strongroom_node.usage.rollup import DAY
+from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
 from strongroom_node.usage.store import CounterStore
+from strongroom_node.usage.totals import Counter as UsageCounter
 from strongroom_storage.view import StorageView
 
 PREFIX: Final = "counters/"
 
 ERASE_BATCH_KEYS_MAX: Final = 1000
 
-_DATA_PREFIXES: Final = ("requests/", "reads/", "census/")
+_DATA_PREFIXES: Final = ("requests/", "reads/", "active/", "census/")
 _ERASE_TIME_KEY: Final = "erased"
 
 
@@ -39,6 +46,9 @@ class NamespaceUsage:
         open_view: Callable[[str], StorageView],
         mounts: MountTable,
         now: Callable[[], float],
+        *,
+        identity: IdentityStore,
+        router: Router,
     ) -> None:
         """Create the stores without reading anything. `open_view` returns the namespace's storage below a prefix."""
         self.process_counters = process_counters
@@ -47,10 +57,13 @@ class NamespaceUsage:
         self.counters = CounterStore(open_view(PREFIX + "requests/"), now)
         # A proxy, so that an evicted namespace is freed without a garbage collection.
         self.last_reads = LastReads(open_view(PREFIX + "reads/"), weakref.proxy(self), now)
+        self.last_activity = LastActivity(open_view(PREFIX + "active/"), partial(_find_mount_accessor, mounts))
         self.censuses = CensusStore(open_view(PREFIX + "census/"))
         self._view = open_view(PREFIX)
         self._open_view = open_view
         self._mounts = mounts
+        self._identity = identity
+        self._router = router
         self._now = now
 
     # --- KV secrets, for `LastReads`
@@ -100,7 +113,8 @@ class NamespaceUsage:
 
     async def maintain(self) -> None:
         """Merge and expire counters, and take a census if one is due. Called only after new counters were stored."""
-        await self.counters.compact(self.last_reads.record)
+        # An expiring day has activity that is not stored yet if 0.9.0 merged its hours.
+        await self.counters.compact(self._record_last_times, self.last_activity.record)
         now = int(self._now())
         # A census that a wrong clock has dated in the future must not delay the next one.
         last_census_time = max(
@@ -114,6 +128,25 @@ class NamespaceUsage:
         await self.censuses.store(now, counts)
         if last_census_time // DAY != now // DAY:
             await self.last_reads.prune()
+            await self._prune_last_activity()
+
+    async def _record_last_times(self, counters: list[UsageCounter]) -> None:
+        await self.last_reads.record(counters)
+        await self.last_activity.record(counters)
+
+    async def _prune_last_activity(self) -> None:
+        roles_by_accessor: dict[str, set[str]] = {}
+
+        async def exists(actor: Actor) -> bool:
+            if not actor.mount_accessor:
+                return self._identity.get_entity(actor.name) is not None
+            if actor.mount_accessor not in roles_by_accessor:
+                mount = self._mounts.get_by_accessor(actor.mount_accessor)
+                route = None if mount is None else find_route(self._router, mount.path)
+                roles_by_accessor[actor.mount_accessor] = set() if route is None else await list_role_names(route)
+            return actor.name in roles_by_accessor[actor.mount_accessor]
+
+        await self.last_activity.prune(self._now() - RETENTION_SECONDS, exists)
 
     async def erase(self) -> None:
         """Delete all stored usage data of the namespace, and record when."""
@@ -130,3 +163,8 @@ class NamespaceUsage:
     def get_erase_time(self) -> int:
         """Return when the usage data was last erased, or 0."""
         return int(self._view.get(_ERASE_TIME_KEY) or 0)
+
+
+def _find_mount_accessor(mounts: MountTable, path: str) -> str:
+    mount = mounts.get(path)
+    return "" if mount is None else mount.accessor

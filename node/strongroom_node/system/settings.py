@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from strongroom_node.core.mounts.router import Route, Router
+from strongroom_node.core.mounts.setting_names import list_setting_names
 from strongroom_node.sdk.concurrency.pacing import Pacer, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text
@@ -89,7 +90,7 @@ async def iter_auth_settings(
             is_record = not path.captures or (len(path.captures) == 1 and path.pattern.endswith("}"))
             if not is_record or path.side_effects or path.fields.keys().isdisjoint(fields):
                 continue
-            for name in await _list_setting_names(route, path):
+            for name in await list_setting_names(route, path):
                 await pacer.add_work(_SETTING_COST)
                 with suppress(FrameInvalid, msgspec.DecodeError):
                     if (values := await _read_setting(route, path, name, request, fields)) is not None:
@@ -105,7 +106,7 @@ async def _iter_settings(router: Router, after: SettingPosition | None) -> Async
                 continue
             if after is not None and (route.mount.path, path_index) < after[:2]:
                 continue
-            for name in await _list_setting_names(route, path):
+            for name in await list_setting_names(route, path):
                 if after is None or SettingPosition(route.mount.path, path_index, name) > after:
                     yield route, path, name
 
@@ -117,23 +118,6 @@ def _locate_setting(router: Router, full_path: str) -> SettingPosition:
     if route is None or matched is None or not matched[0].setting:
         raise BadRequest("after must be the path of a setting")
     return SettingPosition(route.mount.path, route.table.paths.index(matched[0]), next(iter(matched[1].values()), ""))
-
-
-async def _list_setting_names(route: Route, path: Path) -> list[str]:
-    """Return the sorted names of the settings at a path, or one empty name if the path has no parameter."""
-    if not path.captures:
-        return [""]
-    matched = route.match(path.pattern.rpartition("/")[0], Operation.LIST)
-    if matched is None or matched[0].list is None:
-        return []
-    try:
-        response = await matched[0].list(
-            route.engine, Request(Operation.LIST, "", declaration=matched[0], fields=matched[1])
-        )
-    except RequestError:  # as for a read, one mount's failure must not hide the others
-        return []
-    names = [] if response is None or response.data is None else response.data.get("keys", [])
-    return sorted(name for name in names if not name.endswith("/"))
 
 
 def _fill_pattern(path: Path, name: str) -> str:

@@ -31,6 +31,8 @@ PERIOD_BYTES_MAX: Final = 4 << 20
 Typical counters take 10 to 20 bytes each.
 """
 
+type _ChunkHandler = Callable[[list[Counter]], Awaitable[None]]
+
 
 class CounterStore:
     """Compressed chunks of counters, by minute, hour and day. A record is written once and never changed."""
@@ -77,11 +79,11 @@ class CounterStore:
             since, lambda: CounterTable(PERIOD_COUNTERS_MAX), lambda table, chunk: table.add(select(chunk))
         )
 
-    async def compact(self, on_hourly_chunk: Callable[[list[Counter]], Awaitable[None]]) -> None:
+    async def compact(self, on_hourly_chunk: _ChunkHandler, on_expired_chunk: _ChunkHandler | None = None) -> None:
         """Merge minutes into hours and hours into days, and delete the expired days.
 
         `on_hourly_chunk` gets each chunk of an hour before its minute records are deleted, and again if the merge is
-        interrupted.
+        interrupted. `on_expired_chunk` gets those of a day before it is deleted.
         """
         while merges := plan_merges(await self._list_names(), self._now()):
             (resolution, start), sources = min(merges.items())
@@ -97,6 +99,9 @@ class CounterStore:
             records = [record async for record in _encode_period(table)]
             await self._replace(sources, {_create_record_name(resolution, start): record for record in records})
         if expired_names := list_expired(await self._list_names(), self._now()):
+            for name in expired_names:
+                if on_expired_chunk is not None and (record := self._view.get(name.key)) is not None:
+                    await on_expired_chunk(decode_chunk(record))
             await self._replace(expired_names, {})
 
     async def _replace(self, sources: list[RecordName], targets: dict[RecordName, bytes]) -> None:
