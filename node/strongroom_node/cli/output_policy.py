@@ -56,6 +56,7 @@ SUDO_PATHS: Final = (
     "sys/plugins/catalog/{}/{}",
     "sys/plugins/reload/backend",
     "sys/policies/holders/{*}",
+    "sys/policies/review",
     "sys/policies/try",
     "sys/raw",
     "sys/raw/{*}",

@@ -235,6 +235,7 @@ _POLICY = CommandGroup(
         "holders": _create_leaf("policy_who:HOLDERS", "Lists the roles, users and groups that have a policy"),
         "list": _create_leaf("policy:LIST", "Lists the installed policies"),
         "read": _create_leaf("policy:READ", "Prints a policy"),
+        "review": _create_leaf("policy_review:REVIEW", "Lists everyone who has access below a folder"),
         "test": _create_leaf("policy_test:TEST", "Checks policy files against assertions, offline"),
         "try": _create_leaf("policy_try:TRY", "Shows which recent requests a policy change would break"),
         "who": _create_leaf("policy_who:WHO", "Shows who may send a request, and who did"),

@@ -55,7 +55,8 @@ def _widen_segment(segment: str) -> str:
     return "+*" if segment.endswith("*") else "+"
 
 
-def _decide_operation(acl: ACL, query: Query, operation: Operation) -> Access | None:
+def decide_operation(acl: ACL, query: Query, operation: Operation) -> Access | None:
+    """Return the access that an ACL gives to one operation of a query, whatever its parameters, or None."""
     decision = decide_without_parameters(acl, query, operation)
     if not decision:
         return None
@@ -73,7 +74,7 @@ def decide_access(
     Without `identity`, a templated rule is assumed to match for some callers.
     """
     acl = compile_policies(policies, now, identity)
-    accesses = {_decide_operation(acl, query, operation) for operation in query.operations}
+    accesses = {decide_operation(acl, query, operation) for operation in query.operations}
     for access in (Access.ALLOWED, Access.CONSTRAINED, Access.NEEDS_MFA, Access.NEEDS_APPROVAL):
         if access in accesses:
             return access

@@ -54,6 +54,7 @@ from strongroom_node.system.kv_tools import imports, move, search, shares, undo,
 from strongroom_node.system.mounts import auth, login_diagnosis, plugin_pins, plugin_reload, plugins
 from strongroom_node.system.mounts import engines as mounts
 from strongroom_node.system.policy_tools import explain, policy_tests, replay, who
+from strongroom_node.system.policy_tools.review import report as access_review
 from strongroom_node.system.seal import ceremonies, keys
 from strongroom_node.system.seal import change as seal_change
 from strongroom_node.system.trash import mounts as trash_mounts
@@ -78,6 +79,7 @@ PATHS: tuple[Path, ...] = (
     *capabilities.PATHS,
     *explain.PATHS,
     *who.PATHS,  # who is allowed to make a request
+    *access_review.PATHS,
     *replay.PATHS,  # evaluate recorded requests against policies
     *policy_tests.PATHS,
     *usage_reports.PATHS,

@@ -2,9 +2,9 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sized
 from contextlib import asynccontextmanager
-from typing import Final
+from typing import Any, Final
 
 SLICE_SECONDS: Final = 0.002
 """Length of a time slice: how long a scan runs before it yields to the event loop."""
@@ -19,7 +19,7 @@ class ScanScheduler:
     def __init__(self) -> None:
         """Start with no scan in progress."""
         self._lock = asyncio.Lock()
-        self._tables_by_cursor: dict[str, dict[str, str]] = {}
+        self._tables_by_cursor: dict[str, Sized] = {}
         self._is_table_idle = False
 
     def sweep(self) -> None:
@@ -28,13 +28,13 @@ class ScanScheduler:
             self._tables_by_cursor = {}
         self._is_table_idle = True
 
-    def cache_lookup_table(self, cursor: str, table: dict[str, str]) -> None:
+    def cache_lookup_table(self, cursor: str, table: Sized) -> None:
         """Cache a scan's lookup table for the request that continues at `cursor`. This evicts any other table."""
         is_small = len(table) <= CACHED_TABLE_ENTRIES_MAX
         self._tables_by_cursor = {cursor: table} if is_small else {}
         self._is_table_idle = False
 
-    def pop_lookup_table(self, cursor: str) -> dict[str, str] | None:
+    def pop_lookup_table(self, cursor: str) -> Any:
         """Remove and return the cached lookup table of a cursor. If there is none, the caller must scan again."""
         return self._tables_by_cursor.pop(cursor, None)
 

@@ -102,6 +102,27 @@ def test_people_have_exactly_their_declared_operations(company):
 
 
 @pytest.mark.usefixtures("two_teams")
+def test_access_review_lists_exactly_the_people_and_applications_that_can_read_an_environment(company):
+    tokens = {name: company.log_in_person(name) for name in PEOPLE} | company.log_in_applications()
+    entity_ids = {
+        name: company.write("auth/token/lookup", token=token).data["entity_id"] for name, token in tokens.items()
+    }
+    for folder in ENVIRONMENTS:
+        paths = [f"secret/data/{folder}/{app}" for app in ("invoices", "invoices-old", "checkout", "deploy")]
+        for path in paths:
+            company.write(path, **SECRET)
+        readers = {name for name in tokens if any(company.is_allowed(tokens[name], "GET", path) for path in paths)}
+        report = company.cluster.root(company.node, "POST", "sys/policies/review", {"path": f"secret/{folder}/"}).data
+        used_rows = [row for row in report["rows"] if "read" in row["capabilities"] and row["last_used"]]
+        listed = {row["entity_id"] or row["identity"].rpartition("/")[2] for row in report["rows"]}
+        used = {row["entity_id"] or row["identity"].rpartition("/")[2] for row in used_rows}
+        for names in (listed, used):
+            assert {name for name in tokens if names & {name, entity_ids[name]}} == readers, folder
+        assert report["complete"]
+        assert bool(readers) == (folder not in {"pay/prod-old", "pay-eu/prod-old"})
+
+
+@pytest.mark.usefixtures("two_teams")
 def test_applications_only_read_their_own_secrets_in_one_environment(company):
     tokens = company.log_in_applications()
     engine_paths = [f"{prefix}/{role}" for prefix in ("database/creds", "pki/issue") for role in tokens]

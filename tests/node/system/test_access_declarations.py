@@ -39,6 +39,7 @@ SUDO = """
     leases/revoke-owner/{owner}:update leases/revoke-prefix/{prefix+}:update leases:read
     offboard/{entity_id}/status:read offboard/{entity_id}:read,update plugins/catalog/{name}:update
     plugins/catalog/{type}/{name}:read,update,delete plugins/catalog/{type}:list plugins/reload/backend:update
+    policies/review:update
     policies/holders/{name+}:read policies/try:update raw/{path+}:read,update,delete,list raw:read,list remount:update
     replication/dr/primary/demote:update replication/dr/primary/disable:update replication/dr/primary/enable:update
     replication/dr/primary/revoke-secondary:update replication/dr/primary/secondary-token:update

@@ -1,6 +1,12 @@
-"""Callers and clocks for the tests of the tools that read usage counters."""
+"""Callers, clocks and requests for the tests of the tools that read usage counters."""
+
+import asyncio
+from itertools import batched
 
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
+
+FOLDER = "secret/data/pay/"
+"""The folder that the tests of the access review use."""
 
 TOOLS = """
 path "sys/usage/*" { capabilities = ["read", "sudo"] }
@@ -47,3 +53,40 @@ async def pass_time(node, seconds):
     await node.core.usage.flush()
     node.time += seconds
     await node.core.usage.maintain_namespaces()
+
+
+async def fetch_review(node, path=FOLDER, token="root", prefix="", **fields):
+    """Return the last page of a review, with the rows and notes of all pages."""
+    rows, notes, cursor = [], [], ""
+    while True:
+        response = await node.request(
+            "update", f"{prefix}sys/policies/review", token, path=path, after=cursor, **fields
+        )
+        rows += response.data["rows"]
+        notes += response.data["notes"]
+        if not (cursor := response.data["next"]):
+            return response.data | {"rows": rows, "notes": notes}
+        assert not response.data["complete"]
+
+
+def select_columns(report, *names, kind="entity"):
+    """Return these columns of the rows of one kind, sorted. Capabilities are joined by spaces."""
+    rows = [row | {"capabilities": " ".join(row["capabilities"])} for row in report["rows"] if row["kind"] == kind]
+    return sorted((tuple(row[name] for name in names) for row in rows), key=repr)
+
+
+async def create_company(node, size):
+    """Create entities in teams of 25, each with three rules below `FOLDER` from nested groups. Return their IDs."""
+    await node.policy("home", rule(FOLDER + "people/{{identity.entity.name}}/*", "create", "read", "update"))
+    entity_ids, team_ids = [], []
+    for team, numbers in enumerate(batched(range(size), 25, strict=False)):
+        requests = (node.request("update", "identity/entity", name=f"person{number}") for number in numbers)
+        members = [response.data["id"] for response in await asyncio.gather(*requests)]
+        own = f"{FOLDER}team{team}/"
+        await node.policy(f"team{team}", rule(own + "*", "read", "update") + rule(own + "+/keys", "deny"))
+        fields = {"name": f"team{team}", "policies": [f"team{team}"], "member_entity_ids": members}
+        team_ids.append((await node.request("update", "identity/group", **fields)).data["id"])
+        entity_ids += members
+    await node.policy("shared", rule(FOLDER + "shared/*", "read"))
+    await node.request("update", "identity/group", name="all", policies=["home", "shared"], member_group_ids=team_ids)
+    return entity_ids

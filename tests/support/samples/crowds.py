@@ -25,6 +25,7 @@ BATCH = 100
 GROUPS = 20
 TOOLS = (
     ("update", "sys/who", {"path": "secret/data/model"}),
+    ("update", "sys/policies/review", {"path": "secret/data/"}),
     ("update", "sys/explain", {"path": "secret/data/model", "operation": "read"}),
     ("update", "auth/token/create"),
 )
@@ -393,9 +394,13 @@ CROWDS = {
     ),
     "entity-batches": Crowd(fill_entity_batches),
     "merged-entities": Crowd(fill_merge, count=SOURCES_MAX, unpaced=("entity/merge",)),
-    "merged-memberships": Crowd(fill_merged_memberships, count=TENANT_RECORDS_MAX - 1, unpaced=("entity/merge",)),
+    "merged-memberships": Crowd(
+        fill_merged_memberships, count=TENANT_RECORDS_MAX - 1, unpaced=("entity/merge", "policies/review")
+    ),
     "memberships": Crowd(
-        fill_memberships, count=groups.GROUPS_MAX - 1, unpaced=("read identity/entity/name", "sys/who", "lookup-self")
+        fill_memberships,
+        count=groups.GROUPS_MAX - 1,
+        unpaced=("read identity/entity/name", "sys/who", "policies/review", "lookup-self"),
     ),
     "group-hierarchy": Crowd(fill_hierarchy, count=4000, unpaced=("update identity/group",)),
     "conditional-rules": Crowd(fill_conditional_rules, count=4000),
