@@ -305,6 +305,7 @@ export const PAGES = [
 			"secret/team/db?view=metadata",
 			"secret/team/?view=edit",
 			"secret/team/db?view=access",
+			"secret/team/?view=access",
 			"secret/shop/?view=compare",
 			"cubbyhole/",
 		],

@@ -17,6 +17,7 @@ import { WRAP_PATH } from "../share/create.js";
 import { confirmDeletion, confirmReturn, confirmTransfer } from "./bulk.js";
 import { buildList, CubbyholeWarning, describeState, locate, readSecret } from "./store.js";
 
+export const REVIEW_PATH = "sys/policies/review";
 const OWN_PATHS = "Your token may not list all of this folder, but it can use these paths.";
 
 /** Look up the capabilities that the views of a folder need. */
@@ -27,6 +28,7 @@ export const loadFolderCapabilities = ({ api, mount }) =>
 		`${api.metadata}new`,
 		"sys/move",
 		"sys/undo",
+		REVIEW_PATH,
 		WRAP_PATH,
 		...listMountPaths(mount),
 	]);
@@ -34,6 +36,7 @@ export const loadFolderCapabilities = ({ api, mount }) =>
 /** Return the title, breadcrumbs and tabs that all views of a folder share. */
 export function describeFolderHeader(folder, can, /** @type {string} */ current = undefined) {
 	const views = [["Secrets"], ["Compare", "compare"], ...(folder.isVersioned ? [["Trash", "trash"]] : [])];
+	if (hasEndpoint(REVIEW_PATH) && can(REVIEW_PATH, "update", "sudo")) views.push(["Access", "access"]);
 	const tabs =
 		folder.mount.type !== "cubbyhole" &&
 		can(folder.api.metadata, "list") &&

@@ -10,6 +10,7 @@ export default async function openKV(page) {
 	if (versionedView === "config") return (await import("./settings.js")).openConfig(page, secret);
 	if (secret.path.endsWith("/")) {
 		if (query.view === "compare") return (await import("./compare.js")).openCompare(page, secret);
+		if (query.view === "access") return (await import("./folder_access.js")).openFolderAccess(page, secret);
 		if (versionedView === "trash") return (await import("./trash.js")).openTrash(page, secret);
 		return (await import("./folder.js")).openFolder(page, secret);
 	}
