@@ -39,6 +39,7 @@ PROGRAMS = {
     "search": "benchmarks.macro.search",
     "sizes": "benchmarks.macro.sizes",
     "sync": "benchmarks.macro.sync",
+    "access-review": "benchmarks.macro.access_review",
     "usage": "benchmarks.macro.usage",
     "soak": "benchmarks.macro.soak",
     "stalls": "benchmarks.macro.stalls",
