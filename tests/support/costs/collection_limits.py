@@ -202,6 +202,7 @@ OTHER_SITES = {
         "system/cluster/raft:leader_history expiration/revocation_queues:POSTPONED_INDEX "
         "sdk/rotation/root:self._deletions"
     ),
+    "it reads a page at a time, and yields after each move": "engines/kv/move_journal:MOVES system/kv_tools/undo:move_search",
     "it lists only the deleted namespaces of one name": "namespaces/trash:prefix",
     "the loop waits for a commit or an external system after each record": (
         "engines/azure/roles:APPLICATIONS engines/gcp/cleanup:INVENTORIES"
