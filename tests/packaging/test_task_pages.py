@@ -1,13 +1,14 @@
 """The commands of each incident and task page run as printed, and have the effect that the page promises."""
 
 import os
+import re
 
 import pytest
 import trustme
 from support.fakes.kubernetes import REVIEWER, running_cluster_api
 from support.fakes.openid import running_provider
 from support.fakes.vault import running_fake
-from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_steps, run_on_dev_server, run_steps
+from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_blocks, read_steps, run_on_dev_server, run_steps
 from support.servers.debian import package
 from support.servers.server import BINARY, running_dev
 
@@ -257,3 +258,39 @@ until second=$(read_serial) && test "$second" != "$first"; do sleep 1; done
     }
     steps = [*tutorial, create_role, Step("unset VAULT_TOKEN\n"), agent, START_NGINX, await_renewal, clean_up]
     run_steps(steps, tmp_path, ENVIRONMENT | variables)
+
+
+def test_only_the_expected_service_is_accepted_with_mutual_tls(tmp_path):
+    nginx = package("nginx")
+    page = PROJECT / "docs/operations/mutual-tls.md"
+    create_role, create_approles, agents, call = read_steps(page)
+    agents = agents.substitute({"/run/": "", "nginx -s": "$NGINX -s"})
+    call = call.substitute({"curl ": "curl --noproxy '*' --resolve payments.svc.example.com:8230:127.0.0.1 "})
+    (server,) = (block.text for block in read_blocks(page) if block.language == "nginx")
+    server = server.replace("listen ", "listen 127.0.0.1:").replace("$", r"\$")
+    start_nginx = Step(re.sub(r"(?s)  server \{.*?\n  \}\n", lambda _: server, START_NGINX.commands))
+    await_nginx = Step("until test -s nginx.pid; do sleep 0.2; done\n")
+    log_in = Step("""
+export VAULT_TOKEN=$(strongroom write -field=token auth/approle/login role_id=@orders.role-id secret_id=@orders.secret-id)
+issue() { strongroom write services/issue/service common_name=orders.svc.example.com "$@" || true; }
+""")
+    rejections = [
+        Step(call.commands.replace("orders.pem", "payments.pem"), "... 403 Forbidden ..."),
+        Step(call.commands.replace("--cert orders.pem", ""), "... No required SSL certificate ..."),
+        log_in,
+        *(
+            Step(f"issue {field}\n", "... Code: 400 ...")
+            for field in (
+                "uri_sans=spiffe://example.com/payments",
+                "alt_names=payments.svc.example.com",
+                "alt_names=localhost",
+                "ip_sans=127.0.0.1",
+            )
+        ),
+    ]
+    variables = {
+        "NGINX": f"{nginx.program} -p {tmp_path} -e stderr -c nginx.conf",
+        "LD_LIBRARY_PATH": nginx.environment.get("LD_LIBRARY_PATH", ""),
+    }
+    steps = [create_role, create_approles, Step("unset VAULT_TOKEN\n"), agents, start_nginx, await_nginx, call]
+    run_on_dev_server([*steps, *rejections], tmp_path, ENVIRONMENT | variables)

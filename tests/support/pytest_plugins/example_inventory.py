@@ -188,6 +188,7 @@ _KEYS_BY_FILE = {
         "test_lost_administrator_logs_in_again": ["troubleshooting/lost-root-token"],
         "test_lost_nodes_are_recovered_from_a_snapshot": ["operations/recover: $BACKUP"],
         "test_nginx_serves_the_certificate_that_the_agent_renews": ["operations/agent-certificates"],
+        "test_only_the_expected_service_is_accepted_with_mutual_tls": ["operations/mutual-tls"],
         "test_permission_denied_prints_the_missing_rule": ["troubleshooting/permission-denied"],
         "test_person_who_left_loses_their_tokens": ["troubleshooting/person-left"],
         "test_pod_reads_a_secret": ["operations/kubernetes"],
