@@ -27,7 +27,7 @@ class BrokerService:
         reserve_files(listener_count + 1)
         self._config = config
         try:
-            self._broker = SharedBroker(config, session, _log_request)
+            self._broker = SharedBroker(config, session, log_request=_log_request, warn=_log_warning)
         except BrokerFailed as error:
             raise AgentFailed(str(error)) from None
 
@@ -48,6 +48,10 @@ class BrokerService:
     def close(self) -> None:
         """Close the socket."""
         self._broker.close()
+
+
+def _log_warning(message: str) -> None:
+    _log.warning("broker credential", reason=message)
 
 
 def _log_request(record: RequestRecord) -> None:

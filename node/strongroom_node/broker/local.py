@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Final
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.decoding import decode_document
 from strongroom_client.session import Session
-from strongroom_node.broker import server_api
 from strongroom_node.broker.caller import Caller, RequestRecord
 from strongroom_node.broker.config import Service, parse_local_config
 from strongroom_node.broker.dialer import connect, describe_error
@@ -25,6 +24,7 @@ from strongroom_node.broker.headers import parse_proxy_password
 from strongroom_node.broker.listener import Listener, bind_socket
 from strongroom_node.broker.manifest import PEM_CERTIFICATE, Manifest, is_tool_ca_variable
 from strongroom_node.broker.remote import RemoteBroker
+from strongroom_node.broker.sources import SecretSources
 from strongroom_node.broker.streams import join_streams
 from strongroom_node.broker.targets import Authority
 
@@ -48,29 +48,31 @@ async def open_broker(
 
     `session` reads a file's secrets, and a URL gets `token`. `find_effect` tells how a variable controls a program.
     """
-    cleanup = AsyncExitStack()
-    serve_tunnel: _TunnelServer
-    if "://" in source:
-        remote = RemoteBroker(source, session.settings, token)
-        manifest = await remote.fetch_manifest()
-        serve_tunnel = remote.serve_tunnel
-    else:
-        interceptor = await _create_interceptor(_load_services(Path(source)), session)
-        cleanup.callback(interceptor.close)
-        manifest = interceptor.manifest
-        serve_tunnel = interceptor.serve_tunnel
-    for name in sorted(manifest.placeholder_names):
-        if effect := find_effect(name):
-            raise BrokerFailed(f"the broker's env cannot list {name}, which {effect}")
 
     def warn_about_internal_error(record: RequestRecord) -> None:
         if record.error is not None and record.error.cause is Cause.INTERNAL_ERROR:
             warn(f"{record.error}: {record.error.detail}")
 
-    _raise_file_limit()
-    password = secrets.token_hex(16)
-    listener = Listener(partial(_serve_program, password, manifest, serve_tunnel), warn_about_internal_error)
-    async with cleanup:
+    serve_tunnel: _TunnelServer
+    async with AsyncExitStack() as cleanup:
+        if "://" in source:
+            remote = RemoteBroker(source, session.settings, token)
+            manifest = await remote.fetch_manifest()
+            serve_tunnel = remote.serve_tunnel
+        else:
+            sources = SecretSources(session, warn)
+            cleanup.push_async_callback(sources.close)
+            interceptor = _create_interceptor(_load_services(Path(source)), sources)
+            cleanup.callback(interceptor.close)
+            await interceptor.check_keys()
+            manifest = interceptor.manifest
+            serve_tunnel = interceptor.serve_tunnel
+        for name in sorted(manifest.placeholder_names):
+            if effect := find_effect(name):
+                raise BrokerFailed(f"the broker's env cannot list {name}, which {effect}")
+        _raise_file_limit()
+        password = secrets.token_hex(16)
+        listener = Listener(partial(_serve_program, password, manifest, serve_tunnel), warn_about_internal_error)
         bundle_path = _write_bundle([*_list_trusted_roots(), manifest.ca_pem], cleanup)
         tool_variables = _write_tool_bundles(manifest.ca_pem, cleanup)
         listening_socket = cleanup.enter_context(bind_socket(Authority("127.0.0.1", 0)))
@@ -112,20 +114,13 @@ def _load_services(path: Path) -> Sequence[Service]:
         raise BrokerFailed(f"{path}: {describe_error(error)}") from error
 
 
-async def _create_interceptor(services: Sequence[Service], session: Session) -> Interceptor:
-    """Create the interceptor once every key has been read, so that a mistake shows before the program starts."""
+def _create_interceptor(services: Sequence[Service], sources: SecretSources) -> Interceptor:
     try:
         from strongroom_node.broker.interceptor import Interceptor  # noqa: PLC0415 -- loads cryptography
     except ImportError as error:
         message = 'a local broker needs the package "cryptography", which Intel Macs lack. Install it, or use a URL'
         raise BrokerFailed(message) from error
-    for service in services:
-        try:
-            async with server_api.limit_server_time():
-                await server_api.read_credential(session, service, {})
-        except RelayFailed as error:
-            raise BrokerFailed(f"{error}: {error.detail}") from error
-    return Interceptor(services, session)
+    return Interceptor(services, sources)
 
 
 def _write_tool_bundles(ca_pem: str, cleanup: AsyncExitStack) -> dict[str, str]:

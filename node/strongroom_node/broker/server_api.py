@@ -1,25 +1,26 @@
-"""The broker's requests to the server: whether a caller may use a service, and the service's key.
+"""The broker's requests to the server: whether a token may use a service or a source, and a key in KV.
 
-Neither result is cached, so a revocation or a new key applies to the next request.
+No result is cached, so a revocation or a new key applies to the next request.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
 from typing import Any, Final
 
 from strongroom_client.errors import ClientError, NotFound, RequestFailed
 from strongroom_client.session import Session
 from strongroom_node.broker import limits
 from strongroom_node.broker.config import Service
-from strongroom_node.broker.errors import Cause, RelayFailed
-from strongroom_node.broker.headers import Credential, is_valid_key
+from strongroom_node.broker.errors import BrokerFailed, Cause, RelayFailed
 
 CORRELATION_HEADER: Final = "X-Correlation-Id"
 CORRELATION_ID_LENGTH_MAX: Final = 2048
 """Well below what a load balancer before the server accepts in one header."""
 RETRIES: Final = 4
 """Their delays add up to between two and four seconds, which outlasts an election."""
+START_TIMEOUT_SECONDS: Final = 60.0
+"""For the first read of a secret, before the program starts; the default timeout of any command."""
 
 _GRANTING_REASONS: Final = ("granted", "root")
 """`allowed` is also true for a path that needs no policy, which a mount named `broker` could have."""
@@ -36,14 +37,24 @@ def build_audit_headers(service: Service, method: str, path: str) -> dict[str, s
 
 
 @asynccontextmanager
-async def limit_server_time() -> AsyncIterator[None]:
+async def limit_server_time(seconds: float | None = None) -> AsyncIterator[None]:
     """Bound the calls to the server for one request, and turn an outage into RelayFailed."""
     try:
-        async with asyncio.timeout(limits.SERVER_TIMEOUT_SECONDS):
+        async with asyncio.timeout(seconds or limits.SERVER_TIMEOUT_SECONDS):
             yield
     except (ClientError, TimeoutError) as error:
         message = "the broker cannot use the Strongroom server"
         raise RelayFailed(Cause.SERVER_UNAVAILABLE, message, str(error) or "it did not respond in time") from error
+
+
+@asynccontextmanager
+async def limit_start_time() -> AsyncIterator[None]:
+    """Bound the first read of a secret, and turn its failure into BrokerFailed."""
+    try:
+        async with limit_server_time(START_TIMEOUT_SECONDS):
+            yield
+    except RelayFailed as error:
+        raise BrokerFailed(f"{error}: {error.detail}") from error
 
 
 async def require_permission(
@@ -80,36 +91,36 @@ async def require_permission(
             raise RelayFailed(Cause.PERMISSION_DENIED, message)
 
 
-async def read_credential(session: Session, service: Service, headers: Mapping[str, str]) -> Credential:
-    """Read a service's key with the session's token. Raises RelayFailed, or ClientError in an outage."""
-    subject = f'the secret of the service "{service.name}"'
+async def require_read_access(session: Session, path: str, headers: Mapping[str, str]) -> None:
+    """Raise RequestFailed unless the session's token could read a path now, without approval or MFA."""
+    body = {"path": path, "operation": "read"}
+    response = await session.request("PUT", "sys/explain", body, headers=headers, idempotent=True, retries=RETRIES)
+    decision = response.data()
+    if decision.get("allowed") is not True:
+        raise RequestFailed(f"{path}: {decision.get('summary', '')}", status=403)
+
+
+@contextmanager
+def translate_rejection(session: Session, path: str, subject: str) -> Iterator[None]:
+    """Turn the server's rejection of a secret's read into RelayFailed. An outage stays a ClientError."""
     try:
-        values = await _read_secret(session, service.secret, headers)
+        yield
     except RequestFailed as error:
         if error.is_transient:
             raise
-        session.mounts.invalidate(service.secret)  # it may have been moved, or upgraded to version 2
+        session.mounts.invalidate(path)  # it may have been moved, or upgraded to version 2
         if isinstance(error, NotFound):
-            raise RelayFailed(Cause.SECRET_MISSING, f"{subject} does not exist", service.secret) from error
+            raise RelayFailed(Cause.SECRET_MISSING, f"{subject} does not exist", path) from error
         raise RelayFailed(Cause.SECRET_DENIED, f"the broker's token cannot read {subject}", str(error)) from error
-    if service.field not in values:
-        raise RelayFailed(Cause.SECRET_MISSING, f'{subject} has no field "{service.field}"', service.secret)
-    key = values[service.field]
-    if not isinstance(key, str) or not is_valid_key(key):
-        message = (
-            f'the field "{service.field}" in {subject} must be a string of 1 to {limits.KEY_BYTES_MAX} bytes, without '
-            "a newline, another control character, or a space at either end"
-        )
-        raise RelayFailed(Cause.KEY_INVALID, message, service.secret)
-    return service.placement.build_credential(key)
 
 
-async def _read_secret(session: Session, path: str, headers: Mapping[str, str]) -> Mapping[str, Any]:
+async def read_kv_secret(session: Session, path: str, headers: Mapping[str, str]) -> Mapping[str, Any] | None:
+    """Return the fields of a KV secret, or None without a read if the path is in another engine."""
     mount = await session.mounts.resolve(path)
     if not mount.type:
         raise RequestFailed(f"{path}: no mount is there, or the token is invalid or lacks access to it", status=403)
-    if mount.type not in {"kv", "generic"}:  # another engine would create a credential for each request
-        raise RelayFailed(Cause.SECRET_MISSING, "the broker reads only from KV engines", f"{path} is in {mount.type}")
+    if mount.type not in {"kv", "generic"}:
+        return None
     api_path = f"{mount.path}data/{path[len(mount.path) :]}" if mount.is_kv2 else path
     values = (await session.request("GET", api_path, headers=headers, retries=RETRIES)).data()
     return (values.get("data") or {}) if mount.is_kv2 else values

@@ -13,6 +13,7 @@ from strongroom_node.broker.headers import parse_proxy_password
 from strongroom_node.broker.interceptor import Interceptor
 from strongroom_node.broker.listener import Listener, bind_socket
 from strongroom_node.broker.manifest import MANIFEST_PATH
+from strongroom_node.broker.sources import SecretSources
 
 
 def load_listener_context(config: SharedBrokerConfig) -> ssl.SSLContext | None:
@@ -33,13 +34,19 @@ class SharedBroker:
     """A bound broker. `session` has the token that reads the secrets, and the namespace in which policies decide."""
 
     def __init__(
-        self, config: SharedBrokerConfig, session: Session, log_request: Callable[[RequestRecord], None]
+        self,
+        config: SharedBrokerConfig,
+        session: Session,
+        *,
+        log_request: Callable[[RequestRecord], None],
+        warn: Callable[[str], None],
     ) -> None:
         """Load the keys and bind the address. Raises BrokerFailed."""
         self._config = config
         self._context: ssl.SSLContext | None = None
         self.reload_tls()
-        self._interceptor = Interceptor(config.services, session, config.ca_key_file)
+        self._sources = SecretSources(session, warn)
+        self._interceptor = Interceptor(config.services, self._sources, config.ca_key_file)
         manifest = self._interceptor.manifest
         self._documents = {
             b"/ca.pem": (b"application/x-pem-file", manifest.ca_pem.encode()),
@@ -53,9 +60,12 @@ class SharedBroker:
         self._context = load_listener_context(self._config)
 
     async def run(self) -> None:
-        """Serve callers until cancelled."""
-        async with self._listener.serve(self._socket):
-            await asyncio.Event().wait()
+        """Serve callers until cancelled, and then end the leases of the services' credentials."""
+        try:
+            async with self._listener.serve(self._socket):
+                await asyncio.Event().wait()
+        finally:
+            await self._sources.close()
 
     def close(self) -> None:
         """Close the sockets, also if `run` never started."""

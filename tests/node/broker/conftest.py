@@ -2,6 +2,7 @@
 
 import pytest
 from support.broker.bench import running_bench
+from support.broker.issuer import mount_issuer
 
 
 @pytest.fixture
@@ -18,3 +19,8 @@ async def local(bench):
 @pytest.fixture
 async def shared(bench):
     return await bench.start_shared()
+
+
+@pytest.fixture
+async def issuer(bench):
+    return await mount_issuer(bench)

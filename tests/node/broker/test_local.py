@@ -99,7 +99,7 @@ def test_inherited_exemptions_are_kept_unless_they_cover_a_service(inherited, ad
         ("secret/empty", "", 'has no field "key": secret/empty'),
         ("secret/newline", "", "without a newline"),
         ("secret/denied", "", "cannot read the secret .* secret/data/denied: status 403"),
-        ("transit/keys/a", "", "only from KV engines: transit/keys/a is in transit"),
+        ("transit/keys/a", "", "does not exist: transit/keys/a"),
         ("nowhere/a", "", "nowhere/a: no mount is there"),
         ("secret/api", 'port = "1"', r'broker\.hcl: At 6:2: "port" is not allowed here'),
         ("secret/api", 'env = ["LD_PRELOAD"]', "cannot list LD_PRELOAD, which selects the code"),

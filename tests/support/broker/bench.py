@@ -169,6 +169,7 @@ class BrokerBench:
         self.ca, self.ca_file = create_ca(directory)
         self.log = io.StringIO()
         self.notes: list[str] = []
+        self.clock = SystemClock()
 
     async def start(self) -> None:
         log = ServerLog(LogSettings(level="trace"), self.log)
@@ -216,11 +217,25 @@ class BrokerBench:
         path.write_text(f"broker {{\n{''.join(services) or self.service()}}}")
         return await self.open(str(path), self.reader_token)
 
-    async def open(self, source: str, token: str, **settings) -> RunningBroker:
-        """Start what `run -broker=SOURCE` starts."""
-        session = Session(Settings(self.address, **settings))
+    def open_session(self, token: str, **settings) -> Session:
+        session = Session(Settings(self.address, **settings), clock=self.clock)
         self.stack.push_async_callback(session.close)
         session.tokens = _FixedToken(token, request_lookup=lambda: None)
+        return session
+
+    @asynccontextmanager
+    async def open_scope(self):
+        """Stop the brokers that the block starts at its end, and keep the node running."""
+        outer_stack = self.stack
+        try:
+            async with AsyncExitStack() as self.stack:
+                yield
+        finally:
+            self.stack = outer_stack
+
+    async def open(self, source: str, token: str, **settings) -> RunningBroker:
+        """Start what `run -broker=SOURCE` starts."""
+        session = self.open_session(token, **settings)
         variables = await self.stack.enter_async_context(
             open_broker(source, session, token, find_effect=find_effect, warn=self.notes.append)
         )
@@ -251,7 +266,7 @@ class BrokerBench:
         plan = load_plan(agent_options)
         assert not plan.errors
         assert not plan.notices
-        agent = Agent(plan, agent_options, SystemClock())
+        agent = Agent(plan, agent_options, self.clock)
         task = asyncio.create_task(agent.run())
         self.stack.push_async_callback(lambda: task)
         self.stack.callback(agent.stop)

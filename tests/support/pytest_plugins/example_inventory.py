@@ -142,6 +142,9 @@ _KEYS_BY_FILE = {
     "interop/terraform/test_teams_changes.py": {
         "test_existing_external_group_keeps_its_members_and_policies": ["reference/teams: terraform import"],
     },
+    "interop/test_short_lived_credentials.py": {
+        "test_documented_commands_keep_terraforms_state_in_minio": ["operations/short-lived-credentials"],
+    },
     "interop/test_consul_engine.py": {
         "test_documented_example_runs_as_printed": ["reference/engines/consul"],
     },
@@ -229,6 +232,7 @@ NOT_RUN = {
     "operations/health: journalctl": "It only prints the state and the log of the unit, so it has no result to check",
     "operations/health: WARNING": "Sample output for faults that last up to 20 days. `deploy/test_incidents.py` causes faults",
     "operations/install: make package": "The tests build one package for all of them, with the module that this target calls",
+    "operations/short-lived-credentials: plugin register": "It needs the binaries of two plugins that others publish",
     "reference/engines/database-plugins": "It needs Oracle's database and plugin, for which there is no server or fake",
     "reference/engines/pki: certbot": (
         "certbot is no dependency, and would prompt for how to prove the name."

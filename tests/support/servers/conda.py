@@ -21,6 +21,7 @@ ENVIRONMENTS = {
     "java": ("openjdk=25",),
     "mysql": ("mysql-server=9",),
     "mysql-8": ("mysql-server=8.0",),
+    "minio": ("minio-server=2025.01.20",),
     "mongodb": ("mongodb=8",),
     "nomad": ("nomad=1.11",),
     "openssl": ("openssl=3.5",),

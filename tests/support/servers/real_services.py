@@ -96,7 +96,9 @@ def running_consul(*, is_bootstrapped: bool = True) -> Iterator[Consul]:
     with tempfile.TemporaryDirectory(prefix="consul-") as folder:
         home, port, ca = Path(folder), free_port(), trustme.CA()
         consul = Consul(f"http://127.0.0.1:{port}", f"{home}/http.sock", free_port(), ca.cert_pem.bytes().decode())
-        ca.create_child_ca().issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(home / "tls.pem")
+        ca.create_child_ca().issue_cert("127.0.0.1", "localhost").private_key_and_cert_chain_pem.write_to_path(
+            home / "tls.pem"
+        )
         tokens = {"master": ADMIN_TOKEN, "agent": ADMIN_TOKEN} if is_bootstrapped else {}
         configuration = {
             "server": True,

@@ -2,7 +2,6 @@
 
 import os
 import sys
-from functools import partial
 from typing import Final
 
 from strongroom_node.cli.command import UNLIMITED, Command
@@ -16,7 +15,29 @@ from strongroom_node.cli.launcher.variables import EnvironmentBuilder, Source, p
 from strongroom_node.process.tree.execution import restore_locale
 
 
-def _select_secrets(context: Context) -> tuple[list[Source], list[str]]:
+def _get_broker_flag(context: Context, name: str) -> str:
+    """Return the value of `-broker` or `-aws`, which both keep the token from the program."""
+    value = context.flags.get_string(name)
+    if context.flags.is_provided(name) and not value:
+        raise UsageFailed(f"-{name} is empty")
+    if value and context.flags.get_bool("pass-token"):
+        raise UsageFailed(
+            f"-pass-token cannot be combined with -{name}: with your token, the program could read the keys"
+        )
+    return value
+
+
+def _parse_aws_path(text: str) -> str:
+    try:
+        source = parse_source(text)
+    except ValueError as error:
+        raise UsageFailed(f'invalid value "{text}" for flag -aws: {error}') from error
+    if source.prefix or source.path.endswith("/"):
+        raise UsageFailed(f'invalid value "{text}" for flag -aws: it must be one path, such as aws/sts/ROLE')
+    return source.path
+
+
+def _select_secrets(context: Context, *, has_broker: bool) -> tuple[list[Source], list[str]]:
     """Return the sources and the excluded names, from the flags and the project file."""
     excluded_names = list(context.flags.get_list("exclude"))
     sources = []
@@ -29,7 +50,7 @@ def _select_secrets(context: Context) -> tuple[list[Source], list[str]]:
     if context.flags.is_provided("env") and not environment:  # an unset shell variable must not select the default
         raise UsageFailed("-env is empty")
     # Without -env, a broker ignores the project file, in which a clone could name the broker's own secret.
-    if (sources or context.flags.get_string("broker")) and not environment:
+    if (sources or has_broker) and not environment:
         return sources, excluded_names
     from strongroom_node.cli.launcher.project import load_selection
 
@@ -54,14 +75,11 @@ def _run_program(context: Context) -> int:
     for name in ("output-curl-string", "output-policy", "wrap-ttl"):
         if flags.is_set(name):
             raise UsageFailed(f'-{name} does not apply to this command. Use it with "kv get" or "read".')
-    broker = flags.get_string("broker")
-    if flags.is_provided("broker") and not broker:
-        raise UsageFailed("-broker is empty")
-    if broker and flags.get_bool("pass-token"):
-        raise UsageFailed(
-            "-pass-token cannot be combined with -broker: with your token, the program could read the keys"
-        )
-    sources, excluded_names = _select_secrets(context)
+    broker = _get_broker_flag(context, "broker")
+    aws = _get_broker_flag(context, "aws")
+    aws_path = _parse_aws_path(aws) if aws else ""
+    has_broker = bool(broker or aws)
+    sources, excluded_names = _select_secrets(context, has_broker=has_broker)
     program = find_program(context.arguments, context.environment)
     client = context.create_client()
     reader = SourceReader(client)
@@ -74,7 +92,7 @@ def _run_program(context: Context) -> int:
         ignores_case=is_windows,
     )
     mounts = [reader.find_mount(source) for source in sources]
-    needs_renewals = broker or flags.get_bool("pass-token") or not all(mount.is_kv for mount in mounts)
+    needs_renewals = has_broker or flags.get_bool("pass-token") or not all(mount.is_kv for mount in mounts)
     if not needs_renewals and not flags.get_bool("watch") and not is_windows:
         layers = [builder.convert(source, reader.read(source).secrets) for source in sources]
         program.replace_process(builder.build(layers))
@@ -83,10 +101,10 @@ def _run_program(context: Context) -> int:
     from strongroom_node.cli.launcher.supervisor import Launch, supervise
 
     launch = Launch(program, sources, reader, builder, restarts_on_change=flags.get_bool("watch"))
-    if broker:
-        from strongroom_node.cli.launcher.broker import serve_broker
+    if has_broker:
+        from strongroom_node.cli.launcher.broker import list_brokers
 
-        launch = launch._replace(serve_broker=partial(serve_broker, broker, client.token))
+        launch = launch._replace(brokers=list_brokers(broker, aws_path, client.token))
     session = Session(build_client_settings(flags, context.environment))
     supervise(launch, session, client.token, context.streams.print_stderr)
 
@@ -114,6 +132,11 @@ token file.
 
     $ vault run -broker=broker.hcl -- my-agent
 
+With -aws, the AWS SDKs get short-lived credentials from a role, and refresh them by themselves.
+Other AWS credentials and ~/.aws are hidden from the program, so set the region in a variable.
+
+    $ vault run -aws=aws/sts/deploy -- terraform apply
+
 The exit code is the program's, or 126 or 127 if it cannot be executed or found.""",
     _run_program,
     flags=(
@@ -122,6 +145,11 @@ The exit code is the program's, or 126 or 127 if it cannot be executed or found.
             "A variable that a secret may set although it can control the program, such as PATH or NODE_OPTIONS, or"
             " although shells do not accept its name. May be repeated, or kept in ~/.config/strongroom/run.hcl.",
             kind="strings",
+        ),
+        Flag(
+            "aws",
+            "A path that issues AWS STS credentials, such as aws/sts/ROLE. The project file is then read only with"
+            " -env.",
         ),
         Flag(
             "broker",

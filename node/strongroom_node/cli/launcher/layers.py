@@ -5,11 +5,11 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from strongroom_client.client import RETRIES_DEFAULT
 from strongroom_client.common.backoff import REQUEST_BACKOFF
-from strongroom_client.errors import ClientError, RequestFailed
+from strongroom_client.errors import ClientError
 from strongroom_client.lease import REPLACE_INTERVAL_SECONDS_MIN
 from strongroom_client.lease_renewer import LeaseRenewer
+from strongroom_client.lease_revocation import end_lease
 from strongroom_client.session import Session
 from strongroom_client.subscription import Subscription
 from strongroom_client.watcher import Watcher
@@ -19,13 +19,6 @@ from strongroom_node.cli.launcher.variables import EnvironmentBuilder, Source
 
 SETTLE_SECONDS: Final = 0.5
 """The delay between a change and the next read, so that a series of writes causes one restart."""
-REVOKE_TIMEOUT_SECONDS: Final = 30.0
-"""The limit on a revocation with its retries, whose delays add up to 16 s and outlast a failover."""
-
-
-def is_token_invalid(error: Exception) -> bool:
-    """Return whether the server reports the token as expired or revoked. After any other 403, it may work again."""
-    return isinstance(error, RequestFailed) and error.status == 403 and "invalid token" in "".join(error.errors)
 
 
 class LayerServices(NamedTuple):
@@ -143,30 +136,7 @@ class Layer:
         await self.revoke(self._lease_ids)
 
     async def _revoke(self, lease_id: str) -> None:
-        path = f"sys/leases/revoke/{lease_id}"  # in the path, so that a policy can allow it for one role only
-        try:
-            async with asyncio.timeout(REVOKE_TIMEOUT_SECONDS):
-                try:
-                    await self._session.request("PUT", path, idempotent=True, retries=RETRIES_DEFAULT)
-                except RequestFailed as error:
-                    is_revoked = is_token_invalid(error)  # the server revokes a token's leases with it
-                    if not is_revoked and (error.status != 403 or not await self._expire(lease_id)):
-                        raise
-        except (ClientError, TimeoutError) as error:
-            is_denied = isinstance(error, RequestFailed) and error.status == 403
-            hint = f'. The token needs "update" on {path.rpartition("/")[0]}/*' if is_denied else ""
-            self._services.warn(f"A lease stays valid until it expires: {str(error) or f'{path} timed out'}{hint}")
+        if warning := await end_lease(self._session, lease_id):
+            self._services.warn(warning)
         with contextlib.suppress(ValueError):
             self._lease_ids.remove(lease_id)
-
-    async def _expire(self, lease_id: str) -> bool:
-        """Shorten a lease to one second, and return whether that worked. The default policy allows only renewals."""
-        body = {"lease_id": lease_id, "increment": 1}
-        try:
-            response = await self._session.request(
-                "PUT", "sys/leases/renew", body, idempotent=True, retries=RETRIES_DEFAULT
-            )
-            envelope = response.envelope()
-        except ClientError:
-            return False
-        return envelope is not None and envelope.lease_duration <= 1

@@ -1,20 +1,23 @@
-"""Run a program as a child: needed for leases, `-pass-token`, `-watch` and `-broker`, and on Windows (no exec)."""
+"""Run a program as a child: needed for leases, `-pass-token`, `-watch`, `-broker` and `-aws`, and on Windows."""
 
 import asyncio
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
+from itertools import compress
+from operator import not_
 from typing import Final, NamedTuple, NoReturn
 
 from strongroom_client.auth.methods import token
 from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError
+from strongroom_client.lease_revocation import is_token_invalid
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import TokenRenewer
 from strongroom_client.watcher import Watcher
 from strongroom_node.cli.errors import SERVER_ERROR
 from strongroom_node.cli.launcher.child import ChildProcess, exit_like
-from strongroom_node.cli.launcher.layers import Layer, LayerServices, is_token_invalid
+from strongroom_node.cli.launcher.layers import Layer, LayerServices
 from strongroom_node.cli.launcher.program import Program
 from strongroom_node.cli.launcher.reader import SourceReader
 from strongroom_node.cli.launcher.variables import EnvironmentBuilder, Source
@@ -28,8 +31,8 @@ READ_TIMEOUT_SECONDS: Final = 10.0
 POLL_INTERVAL_SECONDS: Final = 60.0
 """The interval of `-watch` where the server cannot report changes."""
 
-BrokerServer = Callable[[Session, Callable[[str], None]], AbstractAsyncContextManager[dict[str, str]]]
-"""Takes the session and a function that prints warnings, serves a broker, and yields the program's variables."""
+BrokerServer = Callable[[Session, Callable[[str], None]], AbstractAsyncContextManager[Mapping[str, str | None]]]
+"""Takes the session and a function that prints warnings, serves `-broker` or `-aws`, and yields variables."""
 
 
 class Launch(NamedTuple):
@@ -40,7 +43,7 @@ class Launch(NamedTuple):
     reader: SourceReader
     builder: EnvironmentBuilder
     restarts_on_change: bool
-    serve_broker: BrokerServer | None = None
+    brokers: Sequence[BrokerServer] = ()
 
 
 def supervise(launch: Launch, session: Session, token_value: str, print_note: Callable[[str], None]) -> NoReturn:
@@ -66,7 +69,7 @@ class _Supervisor:
         self._stopping_tree: ProcessTree | WindowsProcessTree | None = None
         self._watcher: Watcher | None = None
         self._broker_cleanup = AsyncExitStack()
-        self._broker_variables: dict[str, str] = {}
+        self._broker_variables: dict[str, str | None] = {}
 
     async def run(self, token_value: str) -> int:
         """Return the program's exit status, the negated signal that prevented its start, or an error's exit code."""
@@ -97,6 +100,7 @@ class _Supervisor:
         finally:
             await self._cancel(layer_tasks[1:])
             layer_tasks[0].cancel()
+            await asyncio.wait(layer_tasks[:1])  # a broker that is still starting ends its leases itself
             await self._broker_cleanup.aclose()
             await asyncio.gather(*(layer.close(READ_TIMEOUT_SECONDS) for layer in layers))
             await self._cancel(tasks)
@@ -120,13 +124,15 @@ class _Supervisor:
         return tasks
 
     async def _load(self, layers: Sequence[Layer]) -> None:
-        """Start the broker and read the KV sources first, so that a mistake in them creates no credentials."""
-        if self._launch.serve_broker is not None:
-            broker = self._launch.serve_broker(self._session, self._warn)
-            self._broker_variables = await self._broker_cleanup.enter_async_context(broker)
-        is_dynamic = [not self._launch.reader.find_mount(source).is_kv for source in self._launch.sources]
-        for index in sorted(range(len(layers)), key=is_dynamic.__getitem__):
-            await layers[index].load()
+        """Read the KV sources first, so that a mistake in them creates no credentials."""
+        is_kv = [self._launch.reader.find_mount(source).is_kv for source in self._launch.sources]
+        for layer in compress(layers, is_kv):
+            await layer.load()
+        for serve_broker in self._launch.brokers:
+            broker = serve_broker(self._session, self._warn)
+            self._broker_variables |= await self._broker_cleanup.enter_async_context(broker)
+        for layer in compress(layers, map(not_, is_kv)):
+            await layer.load()
 
     async def _run_program(self, layers: Sequence[Layer], tasks: list[asyncio.Task[None]]) -> int:
         def build_environment() -> dict[str, str]:

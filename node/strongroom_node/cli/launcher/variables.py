@@ -109,9 +109,9 @@ class EnvironmentBuilder:
             )
         return ""
 
-    def build(self, layers: Iterable[Mapping[str, str]]) -> dict[str, str]:
-        """Return the complete environment. A later layer of variables overrides an earlier one."""
-        environment = dict(self._inherited)
+    def build(self, layers: Iterable[Mapping[str, str | None]]) -> dict[str, str]:
+        """Return the complete environment. A later layer overrides an earlier one, and None removes a variable."""
+        environment: dict[str, str | None] = dict(self._inherited)
         for variables in layers:
             environment.update({self._normalize(name): value for name, value in variables.items()})
-        return environment
+        return {name: value for name, value in environment.items() if value is not None}

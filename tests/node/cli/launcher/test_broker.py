@@ -81,11 +81,25 @@ def test_missing_secret_starts_nothing(start, tmp_path):
     assert process.returncode == 2
 
 
+@pytest.mark.parametrize("flag", ["-aws=a/b", "-broker=a"])
+async def test_project_file_is_ignored_without_env(node, tmp_path, monkeypatch, flag):
+    (tmp_path / ".strongroom.hcl").write_text("invalid")
+    monkeypatch.chdir(tmp_path)
+    result = await run_command(f"run {flag} -- missing-program", {"VAULT_ADDR": node.address})
+    assert result.code == 127
+
+
 @pytest.mark.parametrize(
     ("flags", "message"),
-    [("-broker= -path=a", "-broker is empty"), ("-broker=a -pass-token", "the program could read the keys")],
+    [
+        ("-broker= -path=a", "-broker is empty"),
+        ("-broker=a -pass-token", "the program could read the keys"),
+        ("-aws= -path=a", "-aws is empty"),
+        ("-aws=a/b -pass-token", "the program could read the keys"),
+        *((f"-aws={path}", "for flag -aws") for path in ("a/../b", "a/b/", "AWS_=a/b")),
+    ],
 )
-async def test_empty_broker_and_a_token_for_the_program_are_rejected(node, flags, message):
+async def test_invalid_source_and_a_token_for_the_program_are_rejected(node, flags, message):
     result = await run_command(f"run {flags} -- missing-program", {"VAULT_ADDR": node.address})
     assert result.code == 1
     assert message in result.err
