@@ -2,7 +2,8 @@
 
 import pytest
 from support.broker.bench import running_bench
-from support.broker.issuer import mount_issuer
+from support.broker.issuer import READ_SOURCE, REVOKE_LEASES, mount_issuer
+from support.harness.clocks import ManualClock
 
 
 @pytest.fixture
@@ -23,4 +24,7 @@ async def shared(bench):
 
 @pytest.fixture
 async def issuer(bench):
-    return await mount_issuer(bench)
+    """An engine that the bench's reader may use. Brokers get a manual clock."""
+    bench.reader_token = await bench.create_token(f"{READ_SOURCE}\n{REVOKE_LEASES}")
+    bench.clock = ManualClock()
+    return await mount_issuer(bench.node)

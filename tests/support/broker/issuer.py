@@ -2,8 +2,6 @@
 
 import asyncio
 
-from support.harness.clocks import ManualClock
-
 from strongroom_node.sdk.api import Creation, Engine, EngineType, Path, Response, Secret, SecretType, Where
 from strongroom_node.sdk.errors import NotFound
 
@@ -50,8 +48,8 @@ class Issuer:
         return sorted(lease.data["ttl"] for lease in leases)
 
 
-async def mount_issuer(bench) -> Issuer:
-    """Mount the engine for `SOURCE`, let the bench's reader use it, and give later brokers a manual clock."""
+async def mount_issuer(node) -> Issuer:
+    """Mount the engine for `SOURCE`."""
 
     async def revoke(engine, request) -> None:
         return None
@@ -59,12 +57,10 @@ async def mount_issuer(bench) -> Issuer:
     async def renew(engine, request) -> Response:
         return Response(secret=Secret("key"))
 
-    issuer = Issuer(bench.node)
+    issuer = Issuer(node)
     paths = (Path("creds/{name}", read=issuer.issue, where=Where.ACTIVE, help="Issue a key."),)
     secrets = (SecretType("key", revoke, renew),)
     engine = EngineType(name="issuer", summary="Issues keys.", create=Engine, paths=paths, secrets=secrets)
-    bench.node.core.components.plugins.register(engine)
-    await bench.node.request("update", "sys/mounts/issuer", type="issuer")
-    bench.reader_token = await bench.create_token(f"{READ_SOURCE}\n{REVOKE_LEASES}")
-    bench.clock = ManualClock()
+    node.core.components.plugins.register(engine)
+    await node.request("update", "sys/mounts/issuer", type="issuer")
     return issuer

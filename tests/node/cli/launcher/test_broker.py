@@ -6,13 +6,16 @@ import signal
 import socket
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from support.broker.issuer import SOURCE, mount_issuer
 from support.harness.clients.agents import Application, agent_process
 from support.harness.clients.in_process_cli import run_command
 from support.harness.clients.threaded_node import running_threaded_node
+from support.harness.polling import wait_for
 from support.servers.server import BINARY, free_port
 
 KEY = "MARKED-key"
@@ -79,6 +82,25 @@ def test_missing_secret_starts_nothing(start, tmp_path):
         error = 'Cannot start the broker: the secret of the service "a" does not exist: secret/b\n'
         assert process.communicate() == ("", error)
     assert process.returncode == 2
+
+
+@pytest.mark.integration
+def test_signal_during_the_first_read_ends_its_lease(node, start, tmp_path):
+    async def allow_response() -> None:
+        issuer.may_respond.set()
+
+    issuer = node.run(mount_issuer(node.node))
+    issuer.may_respond.clear()
+    (tmp_path / "broker.hcl").write_text(SERVICE.replace("secret/a", SOURCE))
+    with start("-broker=broker.hcl", "--", "cat") as process:
+        wait_for(lambda: issuer.read_count)
+        process.terminate()
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(0.2)  # it must still be waiting for the response
+        assert process.poll() is None
+        node.run(allow_response())
+        assert process.wait() == -signal.SIGTERM
+    wait_for(lambda: not node.run(issuer.list_lease_ttls()))
 
 
 @pytest.mark.parametrize("flag", ["-aws=a/b", "-broker=a"])
