@@ -19,7 +19,7 @@ from support.harness.clients.agents import Application, agent_process
 from support.harness.clusters.cluster import running_cluster
 from support.harness.manual import PROJECT, Step, find_step, run_on_dev_server
 from support.harness.polling import wait_for
-from support.servers import minio
+from support.servers.buckets import minio
 from support.servers.conda import find_program
 from support.servers.real_services import ADMIN_TOKEN, running_consul
 from support.servers.server import BINARY, create_offline_environment, free_port
