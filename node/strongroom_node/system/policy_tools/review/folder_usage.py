@@ -8,10 +8,10 @@ from strongroom_node.core.mounts.query_routing import find_route
 from strongroom_node.expiration.owners import Owner
 from strongroom_node.policy import capability
 from strongroom_node.policy.patterns.matching import is_match
+from strongroom_node.policy.samples import Grant, narrow_pattern
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.names.canonical import fold_name
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.system.policy_tools.review.samples import Grant, narrow_pattern
 from strongroom_node.system.usage.path_filter import PathFilter
 from strongroom_node.system.usage.query import UsageQuery, format_time
 from strongroom_node.usage.last_activity import Actor, LastActivity

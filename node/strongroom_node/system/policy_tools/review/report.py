@@ -26,6 +26,7 @@ from strongroom_node.identity.records import Entity
 from strongroom_node.policy import capability
 from strongroom_node.policy.access import Access
 from strongroom_node.policy.query import Query
+from strongroom_node.policy.samples import Grant, select_narrower_access
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.concurrency.pacing import Pacer, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
@@ -46,7 +47,6 @@ from strongroom_node.system.policy_tools.explain import API_PREFIX_HINT, has_api
 from strongroom_node.system.policy_tools.holders import PolicyHolder, iter_auth_holders
 from strongroom_node.system.policy_tools.review.folder_access import CREATE_TOKEN_PREFIX, FolderAccess
 from strongroom_node.system.policy_tools.review.folder_usage import FolderUsage, UsageKey
-from strongroom_node.system.policy_tools.review.samples import Grant, select_narrower_access
 from strongroom_node.system.usage.lease_owners import SCAN_TIMEOUT_SECONDS
 from strongroom_node.system.usage.path_filter import PathFilter
 from strongroom_node.system.usage.query import UsageQuery

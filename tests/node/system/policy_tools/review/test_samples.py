@@ -11,7 +11,7 @@ from support.harness.node import store_policy
 from support.harness.usage import fetch_review, rule, select_columns, send
 
 from strongroom_node.policy.patterns.matching import is_match
-from strongroom_node.system.policy_tools.review.samples import narrow_pattern
+from strongroom_node.policy.samples import narrow_pattern
 
 PEOPLE = {"a": ["g0"], "b": ["g1"], "c+": ["g0", "g2"], "d": []}
 """Each person's external groups. The name `c+` is unsafe in a template."""
