@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -13,8 +14,9 @@ from strongroom_node.policy.explain import explain
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.policy.query import Query, decide, find_named_folder
 from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.samples import GrantCollector
 from strongroom_node.policy.summary import summarize
-from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
+from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext, render_rules
 from strongroom_node.sdk.request import LISTS, Operation
 
 EXPLAINED_FAILURES_MAX: Final = 100
@@ -103,12 +105,21 @@ def run_policy_tests(
         for expected, text in test.body.list_assertions():
             before_assertion()
             assertion_count += 1
-            query = _find_violating_query(acl, _parse_request(test, text), expected)
+            request = _parse_request(test, text)
+            query = _find_violating_query(acl, request, expected)
             if query is not None:
                 is_explained = len(failures) < EXPLAINED_FAILURES_MAX
                 summary = summarize(explain(test_policies, query, identity, now, acl)) if is_explained else ""
                 test_location = {"file": test.file, "line": test.line, "test": test.name}
                 failures.append({**test_location, "expected": expected, "request": text, "summary": summary})
+            elif expected != "allow":
+                for sample in _iter_queries_below(test_policies, identity, acl, request):
+                    before_assertion()
+                    if _find_violating_query(acl, sample, "deny") and _find_violating_query(acl, sample, expected):
+                        raise PolicyTestsInvalid(
+                            f'{test.location}: "{text}" must name one exact path. A folder or a pattern is taken '
+                            "literally, and the policies allow other paths of that folder"
+                        )
     report = {"tests": len(tests), "assertions": assertion_count, "failures": failures}
     warnings = _list_api_prefix_warnings(tests, policies)
     return {**report, "warnings": warnings} if warnings else report
@@ -124,6 +135,18 @@ def _list_api_prefix_warnings(tests: list[_Test], policies: Mapping[str, Policy]
         for _, text in test.body.list_assertions()
         if _API_PREFIX.match(_parse_request(test, text).path)
     ]
+
+
+def _iter_queries_below(
+    policies: tuple[Policy, ...], identity: IdentityContext | None, acl: ACL, query: Query
+) -> Iterator[Query]:
+    """If a query names a folder or a pattern, yield the same request for each sample path of that folder."""
+    if (folder := find_named_folder(query)) is None:
+        return
+    rules, _denials = render_rules(((each.name, rule.path, rule) for each in policies for rule in each.rules), identity)
+    for sample in GrantCollector(acl, folder).iter_samples(rules, ()):
+        if sample.operation in query.operations:
+            yield replace(query, operations=(sample.operation,), path=sample.path)
 
 
 def _find_violating_query(acl: ACL, query: Query, expected: str) -> Query | None:
@@ -222,7 +245,4 @@ def _parse_request(test: _Test, text: str) -> Query:
     operations, path = _OPERATIONS[name], path.removeprefix("/")
     if operations[0] in LISTS:
         path = path.removesuffix("/") + "/"
-    query = Query(operations, path, dict(pair.split("=", 1) for pair in pairs), needs_sudo=needs_sudo)
-    if find_named_folder(query) is not None:  # `deny` would pass although paths below the folder are allowed
-        raise PolicyTestsInvalid(f'{test.location}: "{text}" must name one exact path, not a folder or a pattern')
-    return query
+    return Query(operations, path, dict(pair.split("=", 1) for pair in pairs), needs_sudo=needs_sudo)

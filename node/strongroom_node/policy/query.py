@@ -21,6 +21,9 @@ _DUMMY_RULE: Final = PathRule("", capability.READ)
 _PATTERN_SYNTAX: Final = re.compile(r"(?<![^/])\+(?![^/])|\*(?![^/])|\{\{\s*identity\.")
 """Matches the segment `+`, a `*` that ends a segment, and the start of a template."""
 
+_PATTERN_ROUTES: Final = ("sys/events/subscribe/", "sys/internal/ui/mounts/", "sys/leases/revoke-", "sys/revoke-")
+"""The routes to which clients send a pattern or a folder, such as `sys/leases/revoke-prefix/database/`."""
+
 
 @dataclass(frozen=True, slots=True)
 class Query:
@@ -66,6 +69,8 @@ def find_named_folder(query: Query) -> str | None:
 
     An ACL takes such a path literally, so its decision says nothing about the paths that were meant.
     """
+    if query.path.startswith(_PATTERN_ROUTES):
+        return None
     folder = find_pattern_folder(query.path)
     if folder is None and query.path.endswith("/") and query.operations[0] not in LISTS:
         return query.path

@@ -21,7 +21,17 @@ FOLDER_BY_REQUEST = {
     "list secret/metadata/pay/*": "secret/metadata/pay/",
     "read *": "",
 }
-EXACT_REQUESTS = ["list secret/metadata/pay/", "scan secret/metadata/", "read secret/data/c++", "read secret/data/a*b"]
+EXACT_REQUESTS = [
+    "list secret/metadata/pay/",
+    "scan secret/metadata/",
+    "read secret/data/c++",
+    "read secret/data/a*b",
+    "read sys/events/subscribe/kv*",
+    "read sys/internal/ui/mounts/secret/",
+    "write sys/leases/revoke-prefix/database/creds/",
+    "write sys/revoke-force/database/",
+]
+APPROVAL = 'control_group { factor "lead" { identity { group_names = ["leads"] \n approvals = 1 } } }'
 
 
 async def send(node, tool, request):
@@ -29,8 +39,9 @@ async def send(node, tool, request):
     return await node.request("update", tool, operation=operation, path=path)
 
 
-def run_deny_test(request):
-    return run_policy_tests({"t.hcl": f'test "t" {{ policies = ["default"]\n deny = ["{request}"] }}'}, 0)
+def list_failures(policy, expected, request):
+    test = f'test "t" {{ policies = ["app"]\n {expected} = ["{request}"] }}'
+    return run_policy_tests({"app.hcl": policy, "t.hcl": test}, 0)["failures"]
 
 
 @pytest.mark.parametrize("tool", ["sys/who", "sys/explain"])
@@ -42,12 +53,36 @@ async def test_folder_or_pattern_is_rejected_with_the_command_for_folders(node, 
         assert (await send(node, tool, request)).data["path"]
 
 
-def test_policy_test_rejects_a_folder_or_pattern():
+def test_policy_test_rejects_a_denied_folder_or_pattern_below_which_a_path_is_allowed():
+    paths = ("secret/pay/db", "secret/data/pay/db", "secret/metadata/pay/db/", "sys/events/subscribe/kv-v2/data-write")
+    policy = "".join(rule(path, "read", "list", "update") for path in paths)
     for request in FOLDER_BY_REQUEST:
         with pytest.raises(PolicyTestsInvalid, match="one exact path"):
-            run_deny_test(request)
+            list_failures(policy, "deny", request)
     for request in EXACT_REQUESTS:
-        assert run_deny_test(request)["failures"] == []
+        assert list_failures(policy, "deny", request) == []
+
+
+def test_policy_test_rejects_a_controlled_pattern_only_if_a_path_below_it_needs_no_approval():
+    controlled = rule("kv/*", "read", extra=APPROVAL)
+    assert list_failures(controlled + rule("kv/db", "deny"), "needs_approval", "read kv/*") == []
+    with pytest.raises(PolicyTestsInvalid, match="one exact path"):
+        list_failures(controlled + rule("kv/db", "read"), "needs_approval", "read kv/*")
+
+
+@pytest.mark.parametrize(
+    ("policy", "expected", "failure_count"),
+    [
+        (rule("kv/app/*", "read"), "deny", 0),
+        (rule("kv/*", "read") + rule("kv/hr/*", "deny"), "deny", 0),
+        (rule("kv/hr/db", "update"), "deny", 0),
+        (rule("kv/*", "read"), "deny", 1),
+        (rule("kv/hr/*", "read") + rule("kv/hr/db", "read", extra=APPROVAL), "allow", 0),
+    ],
+)
+def test_policy_test_accepts_a_folder_or_pattern_that_hides_no_access(policy, expected, failure_count):
+    for request in ("read kv/hr/", "read kv/hr/*", "read kv/hr/+/db"):
+        assert len(list_failures(policy, expected, request)) == failure_count
 
 
 async def test_folder_in_a_child_namespace_is_named_with_its_namespace(node):
