@@ -8,7 +8,7 @@ import { groupByTopic } from "/ui/topics.js";
 
 export function csvCellsAreNeverFormulas(equal) {
 	equal(formatCSV([["=1+1", " +a", "-b", "@c", "\td", -1]]), `'=1+1,' +a,'-b,'@c,"'\td",-1\r\n`);
-	equal(formatCSV([['a"b', "a,=b", "a;=b", "a\n=b", null]]), '"a""b","a,=b","a;=b","a\n=b",\r\n');
+	equal(formatCSV([['a"b', "a,=b", "a;=b", "a\n=b", null]]), '"a""b","a,=b","a;\'=b","a\n=b",\r\n');
 }
 
 export function highlightingKeepsEveryCharacter(equal) {

@@ -12,7 +12,7 @@ from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import OUTPUT_OPTIONS, Flag
 from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.output import format_json, print_value
+from strongroom_node.cli.output import format_json
 from strongroom_node.cli.output_policy import format_policy
 
 INCOMPLETE: Final = 3
@@ -28,10 +28,10 @@ _NON_ASCII: Final = re.compile(r"[^\0-~]+")
 
 _FORMAT: Final = Flag(
     "format",
-    'Output format: "table", "csv", "json" or "yaml".',
+    'Output format: "table", "csv" or "json".',
     default="table",
     variable="FORMAT",
-    choices=("table", "csv", "json", "yaml"),
+    choices=("table", "csv", "json"),
     section=OUTPUT_OPTIONS,
 )
 
@@ -47,8 +47,6 @@ def _review_access(context: Context) -> int:
         streams.write(_format_csv([_format_cells(row) for row in report["rows"]]))
     elif context.format == "json":  # JSON itself escapes only the ASCII controls
         streams.print_line(_NON_ASCII.sub(lambda match: json.dumps(match[0])[1:-1], format_json(report)))
-    elif context.format != "table":
-        print_value(context, report)
     elif report["rows"]:
         header = [name.replace("_", " ").capitalize() for name in _COLUMNS]
         streams.print_table(header, [_format_cells(row) for row in report["rows"]])
