@@ -1,12 +1,13 @@
 """Find a policy's holders: the roles, users, groups, entities and tokens to which the policy is attached."""
 
-from collections.abc import AsyncGenerator, Collection, Iterable, Mapping
+from collections.abc import AsyncGenerator, Collection, Mapping
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group, decode_entity, decode_group
+from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.request import Request
@@ -83,9 +84,7 @@ async def iter_holders(
     async for record in _iter_records(identity.view.sub_view(keys.GROUP)):
         group = decode_group(record)
         if not policy_names.isdisjoint(group.policies or ()):
-            ancestors = map(identity.get_group, groups.list_ancestors(identity.view, [group.id]))
-            names = _list_group_policies([group, *ancestors])
-            yield PolicyHolder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
+            yield _describe_group(identity, group)
     async for record in _iter_records(identity.view.sub_view(keys.ENTITY)):
         entity = decode_entity(record)
         if not policy_names.isdisjoint(entity.policies) and not entity.disabled:
@@ -131,8 +130,22 @@ async def _list_role_policies(
     return tuple(names)
 
 
-def _list_group_policies(member_groups: Iterable[Group | None]) -> tuple[str, ...]:
-    return tuple(name for group in member_groups if group is not None for name in group.policies or ())
+async def iter_guest_groups(identity: IdentityStore) -> AsyncGenerator[PolicyHolder]:
+    """Yield the groups that have an entity or a group of an ancestor namespace as a direct member."""
+    view = identity.view
+    group_ids = set()
+    for member_index, record_prefix in ((keys.GROUP_MEMBER, keys.ENTITY), (keys.GROUP_CHILD, keys.GROUP)):
+        async for page in iter_key_pages(view.sub_view(member_index), "", FOREGROUND_DELAY_FACTOR):
+            memberships = (key.split("/") for key in page)
+            group_ids |= {group for group, member in memberships if not view.get_modify_index(record_prefix + member)}
+    async for group in iter_time_sliced(filter(None, map(identity.get_group, group_ids))):
+        yield _describe_group(identity, group)
+
+
+def _describe_group(identity: IdentityStore, group: Group) -> PolicyHolder:
+    ancestors = filter(None, map(identity.get_group, groups.list_ancestors(identity.view, [group.id])))
+    names = tuple(name for each in (group, *ancestors) for name in each.policies or ())
+    return PolicyHolder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
 
 
 async def _iter_records(view: StorageView) -> AsyncGenerator[bytes]:

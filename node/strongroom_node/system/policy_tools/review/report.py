@@ -44,7 +44,7 @@ from strongroom_node.system.kv_tools.search_cursor import (
     encrypt_cursor,
 )
 from strongroom_node.system.policy_tools.explain import API_PREFIX_HINT, has_api_prefix, suggest_api_path
-from strongroom_node.system.policy_tools.holders import PolicyHolder, iter_auth_holders
+from strongroom_node.system.policy_tools.holders import PolicyHolder, iter_auth_holders, iter_guest_groups
 from strongroom_node.system.policy_tools.review.folder_access import CREATE_TOKEN_PREFIX, FolderAccess
 from strongroom_node.system.policy_tools.review.folder_usage import FolderUsage, UsageKey
 from strongroom_node.system.usage.lease_owners import SCAN_TIMEOUT_SECONDS
@@ -64,12 +64,13 @@ _TOKEN_LIST_PATH: Final = "auth/token/accessors/"
 _LIMITATIONS: Final = (
     "Not listed: people who have never logged in, batch tokens, and the identities of other namespaces.",
     "A person's external groups are those of their last login or SCIM update.",
+    "A change that was made during the review may be missing.",
 )
 
 
 @dataclass(frozen=True, slots=True)
 class _Identity:
-    """An entity, role or token. The caller must be able to see all its `record_paths`."""
+    """An entity, role, group or token. The caller must be able to see all its `record_paths`."""
 
     kind: str
     name: str
@@ -97,6 +98,9 @@ class _ReviewIndex:
     def __len__(self) -> int:
         return self.usage.size + len(self.roles)
 
+    def add_role(self, holder: PolicyHolder) -> None:
+        self.roles.append((hashlib.sha256(holder.path.encode()).hexdigest(), holder))
+
 
 class _Review:
     """One page of a review."""
@@ -119,10 +123,13 @@ class _Review:
         index = self._index
         names = frozenset(await self._components.policies.list_names()) - {ROOT_POLICY}
         async for holder in iter_auth_holders(self._engine, request, names):
-            index.roles.append((hashlib.sha256(holder.path.encode()).hexdigest(), holder))
+            index.add_role(holder)
             index.login_policies[holder.usage_key or (holder.mount_path, "")].update(holder.policy_names)
             if holder.path.startswith(_TOKEN_ROLE_PREFIX) and await self._access.list_rules(holder.policy_names):
                 index.token_roles[holder.path.removeprefix(_TOKEN_ROLE_PREFIX)] = holder
+        if self._components.namespace.path:  # a tenant must not learn the names of its ancestors' identities
+            async for holder in iter_guest_groups(self._components.identity):
+                index.add_role(holder)
         index.roles.sort(key=itemgetter(0))
         return await index.usage.load(UsageQuery(self._engine, self._authorizer), self._folder)
 
@@ -139,7 +146,7 @@ class _Review:
                 yield ScanPosition("role", key), self._describe_role(holder)
         tokens = self._components.tokens.view.sub_view("id/")
         async for key in _iter_keys(tokens, after.name if after.mount == "token" else ""):
-            yield ScanPosition("token", key), self._load_token(tokens.get(key))
+            yield ScanPosition("token", key), await self._load_token(tokens.get(key))
 
     def _load_entity(self, entity_id: str) -> _Identity | None:
         entity = self._components.identity.get_entity_ignoring_merges(entity_id)
@@ -150,6 +157,8 @@ class _Review:
         return _Identity("entity", name, (_get_entity_path(entity),), policies, _list_actors(entity), entity)
 
     def _describe_role(self, holder: PolicyHolder) -> _Identity:
+        if holder.kind == "group":
+            return _Identity("group", holder.path, (holder.path,), holder.policy_names, ())
         mount = self._components.mounts.get(holder.mount_path)
         name = holder.usage_key[1] if holder.usage_key else ""
         actors: tuple[Actor, ...] = ()
@@ -161,16 +170,20 @@ class _Review:
         is_token_role = holder.path.startswith(_TOKEN_ROLE_PREFIX)
         return _Identity("role", holder.path, (holder.path,), holder.policy_names, actors, is_token_role=is_token_role)
 
-    def _load_token(self, record: bytes | None) -> _Identity | None:
-        """Return a usable token if it has a policy that its role or user does not have, or no longer has."""
+    async def _load_token(self, record: bytes | None) -> _Identity | None:
+        """Return a usable token if it has a policy that the rows of its role or user do not describe."""
         if record is None:
             return None
         entry = decode_entry(record)
         owner = derive_owner(get_token_origin(entry), self._components.mounts.all())
         policies = set(entry.policies) - NON_ASSIGNABLE_POLICIES - ({DEFAULT_POLICY} if entry.entity_id else set())
         if entry.role or not entry.path.startswith("auth/token/"):
-            for name in ("", owner.role or entry.meta.get("username", "")):
-                policies -= self._index.login_policies.get((owner.auth_mount, name.lower()), set())
+            role = (owner.role or entry.meta.get("username", "")).lower()
+            role_policies = self._index.login_policies.get((owner.auth_mount, role), set()) if role else set()
+            # A policy that the role has gained since the login may override access that the token still has.
+            if entry.role or not await self._access.list_rules(role_policies.difference(entry.policies)):
+                policies -= role_policies
+            policies -= self._index.login_policies.get((owner.auth_mount, ""), set())
         if not policies or self._components.tokens.lookup_key(entry.key) is None:
             return None
         identity_policies = self._components.authorizers.validate_token(entry, None)
@@ -195,7 +208,7 @@ class _Review:
                 await self._add_row(identity, grant)
             return
         context = self._components.identity.get_template_context(entity.id) if entity else None
-        is_role = identity.kind == "role"
+        is_role = identity.kind in {"role", "group"}
         grants = await self._access.list_grants(identity.policies, context, is_role=is_role)
         sources = await self._list_policy_sources(entity) if grants and entity and identity.kind == "entity" else {}
         for grant in grants:
@@ -298,10 +311,13 @@ def _parse_folder(engine: SystemEngine, request: Request) -> str:
         raise BadRequest("path must be a folder without wildcards, empty segments or control characters")
     if folder and not folder.endswith("/"):
         raise BadRequest('path must be a folder, which ends with "/"; for a single path, use "policy who"')
-    target = RoutedQuery(Query((Operation.READ,), folder), find_route(engine.components.router, folder))
+    descendants = engine.components.descendants
+    namespace_id, relative = descendants.locate(folder)
+    route = find_route(descendants.open(namespace_id).router, relative)
+    target = RoutedQuery(Query((Operation.READ,), relative), route)
     if has_api_prefix(target):
         raise BadRequest(API_PREFIX_HINT)
-    return suggest_api_path(target) or folder
+    return folder.removesuffix(relative) + (suggest_api_path(target) or relative)
 
 
 async def review_access(engine: SystemEngine, request: Request) -> Response:
@@ -319,7 +335,9 @@ async def review_access(engine: SystemEngine, request: Request) -> Response:
     review.hidden_count = after.counts[0]
     notes = [*_LIMITATIONS, *await review.load_index(request)] if cached_index is None else []
     mounts = components.mounts.all().values()
-    if not any(mount.path.startswith(folder) or folder.startswith(mount.path) for mount in mounts):
+    if namespace_path := folder.removesuffix(components.descendants.locate(folder)[1]):
+        notes.append(f"The folder is in the namespace {namespace_path}. Repeat the review there, for its identities.")
+    elif not any(mount.path.startswith(folder) or folder.startswith(mount.path) for mount in mounts):
         notes.append("No mount of this namespace serves the folder. Check its spelling, and the namespace.")
     deadline = components.now() + SCAN_TIMEOUT_SECONDS
     cursor = ""

@@ -22,7 +22,7 @@ const Lines = (first, second) => h("div", null, h("div", null, first), second &&
 const Day = (day) => (/^\d/.test(day) ? day : Muted(day ? "Unknown" : "None"));
 
 function Identity({ identity, kind, entity_id }) {
-	const path = kind === "role" ? identity : entity_id && `identity/entity/id/${entity_id}`;
+	const path = ["role", "group"].includes(kind) ? identity : entity_id && `identity/entity/id/${entity_id}`;
 	const name = escapeControls(identity);
 	return Lines(path ? h("a", { href: link(path) }, name) : name, formatLabel(kind));
 }

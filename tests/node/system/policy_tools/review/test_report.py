@@ -216,6 +216,61 @@ async def test_review_in_a_namespace_lists_only_its_own_identities(company):
         assert (readers, report["complete"]) == ({"tenant": None, "token-own": "2023-11-14"}, True)
 
 
+async def test_group_with_a_member_from_an_ancestor_namespace_is_listed_without_that_member(node):
+    await create_namespaces(node, "a")
+    await node.request("update", "a/sys/mounts/secret", type="kv-v2")
+    await node.request("update", "a/sys/policies/acl/pay", policy=READ)
+    guest = await log_in(node, "web")
+    guest_id = node.core.components.tokens.lookup(guest).entity_id
+    home_id = (await node.request("update", "identity/group", name="home")).data["id"]
+    tenant_id = (await node.request("update", "a/identity/entity", name="tenant")).data["id"]
+    members = {
+        "guests": {"member_entity_ids": [guest_id]},
+        "teams": {"member_group_ids": [home_id]},
+        "tenants": {"member_entity_ids": [tenant_id]},
+    }
+    ids = [
+        (await node.request("update", "a/identity/group", name=name, **members[name])).data["id"] for name in members
+    ]
+    await node.request("update", "a/identity/group", name="payers", policies=["pay"], member_group_ids=ids)
+    assert await send(node, "read", f"a/{FOLDER}db", guest)
+    report = await fetch_review(node, prefix="a/", limit=1)
+    assert sorted((row["kind"], row["identity"], row["last_used"]) for row in report["rows"]) == [
+        ("entity", "tenant", None),
+        ("group", "identity/group/name/guests", "unknown"),
+        ("group", "identity/group/name/teams", "unknown"),
+    ]
+
+
+async def test_kv_folder_of_a_child_namespace_means_its_data(node):
+    await create_namespaces(node, "a")
+    await node.request("update", "a/sys/mounts/secret", type="kv-v2")
+    await node.policy("pay", rule(f"a/{ALL}", "read"))
+    await create_entity(node, "ann", "pay")
+    report = await fetch_review(node, "a/secret/pay/")
+    assert select_columns(report, "identity", "path") == [("ann", f"a/{ALL}")]
+    assert "in the namespace a/" in report["notes"][-1]
+
+
+async def test_token_is_listed_if_it_lacks_a_policy_that_now_overrides_the_access_of_its_role(node):
+    await node.policy("pay", READ)
+    await node.policy("block", rule(ALL, "deny"))
+    await node.policy("unrelated", rule("kv/*", "read"))
+    token = await log_in(node, "web", "pay")
+    for gained_policy, kind in (("unrelated", "role"), ("block", "token")):
+        await node.request("update", "auth/approle/role/web", token_policies=["pay", gained_policy])
+        assert await send(node, "read", FOLDER + "db", token)
+        assert [row["kind"] for row in (await fetch_review(node))["rows"] if row["policy"] == "pay"] == [kind]
+
+
+async def test_token_of_a_token_role_is_not_listed_for_omitting_an_allowed_policy(node):
+    await node.policy("pay", READ)
+    await node.policy("block", rule(ALL, "deny"))
+    await node.request("update", "auth/token/roles/any", allowed_policies=["pay", "block"])
+    await node.request("update", "auth/token/create/any", policies=["pay"])
+    assert select_columns(await fetch_review(node), "policy", kind="token") == [("root",)]
+
+
 @pytest.mark.slow
 async def test_none_of_1100_people_is_cut_off(node):
     await create_company(node, 1100)
