@@ -27,12 +27,15 @@ from strongroom_node.broker.targets import Authority
 REMOVED_VARIABLES: Final = (
     *("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_CREDENTIAL_EXPIRATION"),
     *("AWS_ACCESS_KEY", "AWS_SECRET_KEY", "AWS_SECURITY_TOKEN", "AWS_CREDENTIAL_FILE"),
+    *("AMAZON_ACCESS_KEY_ID", "AMAZON_SECRET_ACCESS_KEY", "AMAZON_SESSION_TOKEN", "AWS_BEARER_TOKEN_BEDROCK"),
     *("AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_ROLE_ARN", "AWS_ROLE_SESSION_NAME", "AWS_WEB_IDENTITY_TOKEN_FILE"),
     *("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
 )
 """An SDK would silently prefer the credential that one of these selects."""
 FIXED_VARIABLES: Final = {
     **dict.fromkeys(("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "BOTO_CONFIG"), os.devnull),
+    "AWS_CREDENTIAL_PROFILES_FILE": os.devnull,  # the only one that the Java SDK 1 reads
+    "AWS_SDK_LOAD_CONFIG": "1",  # without it, the JavaScript SDK 2 ignores AWS_SHARED_CREDENTIALS_FILE
     "AWS_EC2_METADATA_DISABLED": "true",
 }
 """The same holds for a key in `~/.aws` or `~/.boto`. Nor may a program fall back to the role of its machine."""

@@ -116,6 +116,16 @@ async def test_botocore_ignores_inherited_credentials_and_those_of_a_path(bench,
     assert credentials.method == "container-role"
 
 
+@pytest.mark.guarantee(label="G74")
+async def test_other_sdks_and_bedrock_find_no_inherited_credential(bench, issuer):
+    names = ("AMAZON_ACCESS_KEY_ID", "AMAZON_SECRET_ACCESS_KEY", "AMAZON_SESSION_TOKEN", "AWS_BEARER_TOKEN_BEDROCK")
+    builder = EnvironmentBuilder(dict.fromkeys(names, "old"), allowed_names=(), token="", ignores_case=False)
+    environment = builder.build([await start(bench)])
+    assert "old" not in environment.values()
+    # Without these, the Java SDK 1 and the JavaScript SDK 2 read `~/.aws/credentials`.
+    assert (environment["AWS_CREDENTIAL_PROFILES_FILE"], environment["AWS_SDK_LOAD_CONFIG"]) == (os.devnull, "1")
+
+
 def test_manual_lists_every_variable():
     text = (PROJECT / "docs/operations/short-lived-credentials.md").read_text()
     assert [name for name in (*REMOVED_VARIABLES, *FIXED_VARIABLES) if f"`{name}`" not in text] == []
