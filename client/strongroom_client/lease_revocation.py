@@ -16,10 +16,11 @@ def is_token_invalid(error: Exception) -> bool:
     return isinstance(error, RequestFailed) and error.status == 403 and "invalid token" in "".join(error.errors)
 
 
-async def end_lease(session: Session, lease_id: str, token: str | None = None) -> str:
+async def end_lease(session: Session, lease_id: str, source_path: str, token: str | None = None) -> str:
     """Revoke a lease, or else shorten it to one second. Return a warning if neither worked, and otherwise "".
 
-    `token` is the lease's own. It replaces the session's, whose source could wait for a login.
+    `source_path` issued the lease, and may start with a namespace, which a lease's ID omits. `token` is the lease's
+    own. It replaces the session's, whose source could wait for a login.
     """
     path = f"sys/leases/revoke/{lease_id}"  # in the path, so that a policy can allow it for one role only
     try:
@@ -32,7 +33,9 @@ async def end_lease(session: Session, lease_id: str, token: str | None = None) -
                     raise
     except (ClientError, TimeoutError) as error:
         is_denied = isinstance(error, RequestFailed) and error.status == 403
-        hint = f'. The token needs "update" on {path.rpartition("/")[0]}/*' if is_denied else ""
+        prefix = lease_id.rpartition("/")[0]
+        namespace = source_path.removesuffix(prefix) if source_path.endswith(prefix) else ""
+        hint = f'. The token needs "update" on {namespace}sys/leases/revoke/{prefix}/*' if is_denied else ""
         return f"A lease stays valid until it expires: {str(error) or f'{path} timed out'}{hint}"
     return ""
 

@@ -15,12 +15,12 @@ SHORTENED = respond(200, {"lease_duration": 1})
 HINT = '. The token needs "update" on sys/leases/revoke/a/*'
 
 
-async def end_scripted_lease(revocation, renewal) -> str:
+async def end_scripted_lease(revocation, renewal, source_path="a") -> str:
     async with ScriptedServer() as server:
         server.scripts = {"sys/leases/revoke/a/1": [revocation], "sys/leases/renew": [renewal]}
         session = Session(Settings(server.address))
         try:
-            return await end_lease(session, "a/1", "token")
+            return await end_lease(session, "a/1", source_path, "token")
         finally:
             await session.close()
 
@@ -46,6 +46,11 @@ async def test_lease_that_is_revoked_or_shortened_gives_no_warning(revocation, r
 )
 async def test_lease_that_stays_valid_gives_a_warning(revocation, renewal, reason):
     assert (await end_scripted_lease(revocation, renewal)).endswith(reason)
+
+
+@pytest.mark.parametrize(("source_path", "namespace"), [("team/a", "team/"), ("team/sub/a", "team/sub/"), ("b", "")])
+async def test_warning_names_the_permission_in_the_namespace_of_the_lease(source_path, namespace):
+    assert (await end_scripted_lease(DENIED, DENIED, source_path)).endswith(f" on {namespace}sys/leases/revoke/a/*")
 
 
 async def test_revocation_without_a_response_times_out(monkeypatch):

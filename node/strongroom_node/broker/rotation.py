@@ -27,8 +27,9 @@ _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 @dataclass(slots=True, eq=False, repr=False)
 class IssuedSecret:
-    """The string fields that `token` has read. `request_count` counts the requests in flight that use them."""
+    """The string fields that `token` has read at `path`. `request_count` counts the requests that are using them."""
 
+    path: str
     values: Mapping[str, str]
     token: str | None
     lease_id: str

@@ -40,7 +40,6 @@ class _Source:
 class SecretLoan:
     """A secret that one request uses, until `SecretSources.release`. `issued` is None for KV."""
 
-    path: str
     values: Mapping[str, Any]
     previous_values: Mapping[str, str] = field(default_factory=dict)
     issued: IssuedSecret | None = None
@@ -67,7 +66,7 @@ class SecretSources:
         with server_api.translate_rejection(self.session, path, subject):
             values = await server_api.read_kv_secret(self.session, path, headers)
             if values is not None:
-                return SecretLoan(path, values)
+                return SecretLoan(values)
             if _SYSTEM_SEGMENTS.intersection(path.split("/")[:-1]):
                 message = f"{subject} must be in a secrets engine, and not below auth/, sys/ or cubbyhole/"
                 raise RelayFailed(Cause.SECRET_MISSING, message, path)
@@ -75,14 +74,14 @@ class SecretSources:
             source = self._sources.setdefault(path, _Source())
             secret = await self._get_valid_secret(path, source)
         secret.request_count += 1
-        return SecretLoan(path, secret.values, source.cache.previous_values, secret)
+        return SecretLoan(secret.values, source.cache.previous_values, secret)
 
     def release(self, loan: SecretLoan, *, is_rejected: bool = False) -> None:
         """End a request's use of a secret. `is_rejected` means that the API did not accept it."""
         if loan.issued is not None:
             loan.issued.request_count -= 1
             if is_rejected:
-                self._sources[loan.path].cache.report_rejection(loan.issued)
+                self._sources[loan.issued.path].cache.report_rejection(loan.issued)
             self._end_replaced_leases()
 
     def keep_lease(self, loan: SecretLoan) -> None:
@@ -138,7 +137,7 @@ class SecretSources:
             message = "a secret outside KV states no lifetime: a lease, ttl, token_ttl, or an expire_time in the future"
             raise RelayFailed(Cause.SECRET_MISSING, message, path)
         values = {name: value for name, value in (envelope.data or {}).items() if isinstance(value, str)}
-        secret = IssuedSecret(values, token, envelope.lease_id, now + lifetime_seconds)
+        secret = IssuedSecret(path, values, token, envelope.lease_id, now + lifetime_seconds)
         if secret.lease_id:
             self._leased.add(secret)
         return secret
@@ -157,7 +156,7 @@ class SecretSources:
             _start_task(self._revocations, self._end_lease(secret))
 
     async def _end_lease(self, secret: IssuedSecret) -> None:
-        warning = await end_lease(self.session, secret.lease_id, secret.token)
+        warning = await end_lease(self.session, secret.lease_id, secret.path, secret.token)
         if warning and self.session.clock.monotonic() < secret.expires_at:
             self._warn(warning)
 

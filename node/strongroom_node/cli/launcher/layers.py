@@ -136,7 +136,7 @@ class Layer:
         await self.revoke(self._lease_ids)
 
     async def _revoke(self, lease_id: str) -> None:
-        if warning := await end_lease(self._session, lease_id):
+        if warning := await end_lease(self._session, lease_id, self._source.path):
             self._services.warn(warning)
         with contextlib.suppress(ValueError):
             self._lease_ids.remove(lease_id)
