@@ -8,10 +8,11 @@ import math
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
+from email.utils import parsedate_to_datetime
 from typing import Final
 
-from strongroom_client.response import ResponseEnvelope
+from strongroom_client.response import Response, parse_envelope
 
 REFRESH_FRACTION: Final = 2 / 3
 """The part of its lifetime after which a credential is replaced, as in Vault's agent."""
@@ -20,9 +21,7 @@ READ_INTERVAL_SECONDS_MIN: Final = 1.0
 REJECTED_READ_INTERVAL_SECONDS_MIN: Final = 10.0
 """An API also responds with 403 to a valid credential, so a caller could otherwise create a lease per request."""
 LIFETIME_SECONDS_MAX: Final = 100 * 365 * 86400
-"""A larger number is no lifetime, and could not be formatted as a date."""
-
-_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+"""A longer lifetime counts as this one, whose end can still be formatted as a date."""
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -37,14 +36,17 @@ class IssuedSecret:
     request_count: int = 0
 
 
-def parse_lifetime(envelope: ResponseEnvelope, unix_time: float) -> float:
+def parse_lifetime(response: Response) -> float:
     """Return the shortest lifetime in seconds that a response states, or 0 if it states none in the future."""
+    envelope = parse_envelope(response.json())
     data = envelope.data or {}
     lifetimes = [envelope.lease_duration if envelope.lease_id else 0, data.get("ttl"), data.get("token_ttl")]
     with suppress(TypeError, ValueError):  # also for a time without a zone
-        lifetimes.append((datetime.fromisoformat(data.get("expire_time", "")) - _EPOCH).total_seconds() - unix_time)
+        # This machine's clock may differ from the server's, whose `Date` is up to a second behind.
+        server_time = parsedate_to_datetime(response.get_header("Date"))
+        lifetimes.append((datetime.fromisoformat(data.get("expire_time", "")) - server_time).total_seconds() - 1)
     numbers = [seconds for seconds in lifetimes if isinstance(seconds, int | float) and seconds is not True]
-    return min((seconds for seconds in numbers if 0 < seconds < LIFETIME_SECONDS_MAX), default=0)
+    return min((min(seconds, LIFETIME_SECONDS_MAX) for seconds in numbers if seconds > 0), default=0)
 
 
 class CredentialCache:

@@ -127,12 +127,11 @@ class SecretSources:
             self._end_replaced_leases()
 
     async def _issue_secret(self, path: str, now: float) -> IssuedSecret:
-        unix_time = self.session.clock.time()
         token = None if self.session.tokens is None else await self.session.tokens.get_token()
         # Repeating a read whose outcome is unknown could create a second credential.
         response = await self.session.request("GET", path, token=token, idempotent=False, retries=server_api.RETRIES)
         envelope = parse_envelope(response.json())
-        lifetime_seconds = parse_lifetime(envelope, unix_time)
+        lifetime_seconds = parse_lifetime(response)
         if not lifetime_seconds:
             message = "a secret outside KV states no lifetime: a lease, ttl, token_ttl, or an expire_time in the future"
             raise RelayFailed(Cause.SECRET_MISSING, message, path)

@@ -42,6 +42,12 @@ async def test_endpoint_serves_one_session_until_two_thirds_of_its_lifetime(benc
         }
 
 
+async def test_longest_lifetime_has_a_date(bench, issuer):
+    issuer.lease_seconds = 0
+    issuer.fields = {"ttl": 10**12}
+    assert json.loads((await fetch(bench, await start(bench))).body)["Expiration"].startswith("2126-")
+
+
 @pytest.mark.parametrize("header", ["X-Other: {0}", "Authorization: ", "Authorization: {0}0", "Authorization: é"])
 @pytest.mark.guarantee(label="G74")
 async def test_endpoint_serves_nothing_without_its_password(bench, issuer, header):

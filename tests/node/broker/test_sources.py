@@ -1,6 +1,7 @@
 """Services whose secret is outside KV: their access rules, and the life of a credential. No test starts a process."""
 
 import asyncio
+import time
 from datetime import UTC, datetime
 from itertools import product
 
@@ -10,7 +11,7 @@ from support.broker.issuer import READ_SOURCE, REVOKE_LEASES, SOURCE, TTL_SECOND
 from support.harness.namespaces import create_namespaces
 from support.harness.polling import wait_until
 
-from strongroom_client.response import parse_envelope
+from strongroom_client.response import Response
 from strongroom_node.broker import sources
 from strongroom_node.broker.errors import BrokerFailed
 from strongroom_node.broker.rotation import parse_lifetime
@@ -101,7 +102,6 @@ async def test_callers_of_a_shared_broker_use_one_credential_that_they_cannot_re
         {"ttl": 0},
         {"ttl": True},
         {"ttl": "MARKED"},
-        {"ttl": 10**12},
         {"expire_time": "MARKED"},
         {"expire_time": "2999-01-01T00:00:00"},
         {"expire_time": "2001-01-01T00:00:00Z"},
@@ -115,7 +115,7 @@ async def test_source_without_a_lifetime_starts_nothing(bench, issuer, fields):
 
 
 def test_refresh_interval_without_a_lease_is_no_lifetime():
-    assert not parse_lifetime(parse_envelope({"lease_duration": 2764800, "data": {}}), 0)
+    assert not parse_lifetime(Response(200, {}, b'{"lease_duration": 2764800, "data": {}}'))
 
 
 @pytest.mark.parametrize("namespace", ["", "team/"])
@@ -166,17 +166,40 @@ async def test_unusable_previous_credential_is_not_masked(bench, issuer):
 # --- The life of a credential
 
 
-@pytest.mark.parametrize("name", ["lease", "ttl", "token_ttl", "expire_time"])
+@pytest.mark.parametrize("name", ["lease", "ttl", "token_ttl"])
 async def test_credential_is_replaced_after_two_thirds_of_its_shortest_lifetime(bench, issuer, name):
-    expire_time = datetime.fromtimestamp(bench.clock.time() + 30, UTC).isoformat()
     issuer.lease_seconds = 30 if name == "lease" else TTL_SECONDS
-    issuer.fields = {name: expire_time if name == "expire_time" else 30}
+    issuer.fields = {name: 30}
     broker = await start(bench)
     bench.clock.advance(19.9)
     assert await send(broker) == 1
     issuer.fields = {}
     bench.clock.advance(0.2)
     assert await send(broker) == 2
+
+
+@pytest.mark.parametrize("clock_error_seconds", [-86400, 86400])
+async def test_expire_time_is_relative_to_the_servers_clock(bench, issuer, monkeypatch, clock_error_seconds):
+    monkeypatch.setattr(bench.clock, "time", lambda: time.time() + clock_error_seconds)
+    issuer.lease_seconds = 0
+    issuer.fields = {"expire_time": datetime.fromtimestamp(time.time() + 3600, UTC).isoformat()}
+    broker = await start(bench)
+    for seconds, number in ((2300, 1), (100, 2)):
+        bench.clock.advance(seconds)
+        assert await send(broker) == number
+
+
+@pytest.mark.parametrize(("headers", "seconds"), [({"Date": "Fri, 15 Jan 2027 08:00:00 GMT"}, 29), ({}, 0)])
+def test_expire_time_counts_from_the_end_of_the_second_in_the_date_header(headers, seconds):
+    assert parse_lifetime(Response(200, headers, b'{"data": {"expire_time": "2027-01-15T08:00:30Z"}}')) == seconds
+
+
+async def test_lease_of_a_century_is_used_and_ended(bench, issuer):
+    issuer.lease_seconds = 100 * 365 * 86400
+    await bench.node.request("update", "sys/mounts/issuer/tune", max_lease_ttl=issuer.lease_seconds)
+    async with bench.open_scope():
+        await start(bench)
+    await wait_for_leases(issuer, 0)
 
 
 async def test_services_and_concurrent_requests_share_one_read(bench, issuer):
