@@ -5,6 +5,7 @@ that issues a credential runs in its own task: it outlives a request that leaves
 """
 
 import asyncio
+import uuid
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -23,6 +24,8 @@ REFRESH_WAIT_SECONDS: Final = 0.5
 CLOSE_TIMEOUT_SECONDS: Final = 10.0
 """How long the exit waits for a read in flight, which may create a lease."""
 
+_NONCE_HEADER: Final = "X-Cache-Nonce"
+"""A caching proxy keys a lease by the request's headers. Without a unique one, it would return the replaced lease."""
 _SYSTEM_SEGMENTS: Final = frozenset({"auth", "sys", "cubbyhole"})
 """`auth/token/lookup-self` has a lifetime, and would send the user's token to an API. A namespace may precede them."""
 
@@ -128,8 +131,11 @@ class SecretSources:
 
     async def _issue_secret(self, path: str, now: float) -> IssuedSecret:
         token = None if self.session.tokens is None else await self.session.tokens.get_token()
+        headers = {_NONCE_HEADER: uuid.uuid4().hex}
         # Repeating a read whose outcome is unknown could create a second credential.
-        response = await self.session.request("GET", path, token=token, idempotent=False, retries=server_api.RETRIES)
+        response = await self.session.request(
+            "GET", path, token=token, headers=headers, idempotent=False, retries=server_api.RETRIES
+        )
         envelope = parse_envelope(response.json())
         lifetime_seconds = parse_lifetime(response)
         if not lifetime_seconds:

@@ -42,6 +42,13 @@ async def test_endpoint_serves_one_session_until_two_thirds_of_its_lifetime(benc
         }
 
 
+async def test_caching_proxy_does_not_postpone_the_expiration_of_a_session(bench, issuer):
+    await bench.use_caching_proxy()
+    variables = await start(bench)
+    bench.clock.advance(TTL_SECONDS - 1)
+    assert json.loads((await fetch(bench, variables)).body)["Token"] == "MARKED-session_token-2"
+
+
 async def test_longest_lifetime_has_a_date(bench, issuer):
     issuer.lease_seconds = 0
     issuer.fields = {"ttl": 10**12}

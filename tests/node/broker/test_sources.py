@@ -202,6 +202,13 @@ async def test_lease_of_a_century_is_used_and_ended(bench, issuer):
     await wait_for_leases(issuer, 0)
 
 
+async def test_caching_proxy_does_not_return_the_lease_that_is_being_replaced(bench, issuer):
+    await bench.use_caching_proxy()
+    broker = await start(bench)
+    bench.clock.advance(REFRESH_SECONDS)
+    assert await send(broker) == 2
+
+
 async def test_services_and_concurrent_requests_share_one_read(bench, issuer):
     broker = await bench.start_local(bench.service(secret=SOURCE), bench.service("/b", name="b", secret=SOURCE))
     issuer.may_respond.clear()

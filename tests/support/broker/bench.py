@@ -263,17 +263,30 @@ class BrokerBench:
             more = f'tls_cert_file = "{identity}"\n tls_key_file = "{identity}"'
             options = {"ssl": ssl.create_default_context(cafile=self.ca_file), "server_hostname": "localhost"}
         agent_options = self.configure_proxy(*services, address=f"127.0.0.1:{port}", more=more, vault=vault)
-        plan = load_plan(agent_options)
-        assert not plan.errors
-        assert not plan.notices
-        agent = Agent(plan, agent_options, self.clock)
-        task = asyncio.create_task(agent.run())
-        self.stack.push_async_callback(lambda: task)
-        self.stack.callback(agent.stop)
+        agent = self._start_agent(agent_options, self.clock)
         broker = RunningBroker(self, port, self.caller_token, "", {}, agent)
         broker.ca_pem = (await (await broker.connect(**options)).request("GET /ca.pem")).body.decode()
         await agent.auth.has_logged_in.wait()
         return broker
+
+    async def use_caching_proxy(self) -> None:
+        """Make later sessions reach the node through a proxy that caches leases."""
+        address = f"127.0.0.1:{free_port()}"
+        options = self.configure_proxy(address=f"127.0.0.1:{free_port()}")
+        with Path(options.config_paths[0]).open("a") as file:
+            file.write(f'\ncache {{}}\nlistener "tcp" {{\n address = "{address}"\n tls_disable = true\n }}')
+        await self._start_agent(options, SystemClock()).auth.has_logged_in.wait()
+        self.address = f"http://{address}"
+
+    def _start_agent(self, options: AgentOptions, clock) -> Agent:
+        plan = load_plan(options)
+        assert not plan.errors
+        assert not plan.notices
+        agent = Agent(plan, options, clock)
+        task = asyncio.create_task(agent.run())
+        self.stack.push_async_callback(lambda: task)
+        self.stack.callback(agent.stop)
+        return agent
 
 
 @asynccontextmanager
