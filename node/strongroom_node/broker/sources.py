@@ -21,6 +21,8 @@ from strongroom_node.broker.rotation import CredentialCache, IssuedSecret, parse
 
 REFRESH_WAIT_SECONDS: Final = 0.5
 """How long a read delays requests that have a valid credential. AWS's JavaScript SDK waits only one second."""
+REMAINING_SECONDS_MIN: Final = 2.0
+"""With less time left, a request waits for the read. boto3 keeps an expired key for a minute if it is served one."""
 CLOSE_TIMEOUT_SECONDS: Final = 10.0
 """How long the exit waits for a read in flight, which may create a lease."""
 
@@ -109,7 +111,7 @@ class SecretSources:
             _start_task(self._reads, self._refresh(path, source, source.read_finished))
         if (read_finished := source.read_finished) is not None:
             await wait_for_event(clock, read_finished, cache.read_at + REFRESH_WAIT_SECONDS - clock.monotonic())
-            if cache.get_valid(clock.monotonic()) is None:
+            if cache.get_valid(clock.monotonic() + REMAINING_SECONDS_MIN) is None:
                 await read_finished.wait()
         if (secret := cache.get_valid(clock.monotonic())) is None:
             error = source.error or RelayFailed(Cause.SERVER_UNAVAILABLE, "the latest credential has expired", path)

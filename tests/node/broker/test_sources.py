@@ -238,7 +238,7 @@ async def test_former_credential_serves_until_its_expiry_while_reads_fail(bench,
     assert await send(broker) == 4
 
 
-async def test_slow_read_delays_a_request_only_briefly_unless_the_former_credential_has_expired(bench, issuer):
+async def test_slow_read_delays_a_request_only_briefly_unless_the_former_credential_is_about_to_expire(bench, issuer):
     broker = await start(bench)
     issuer.may_respond.clear()
     bench.clock.advance(REFRESH_SECONDS)
@@ -247,7 +247,7 @@ async def test_slow_read_delays_a_request_only_briefly_unless_the_former_credent
     assert await request == 1
     bench.clock.advance(5)
     assert await send(broker) == 1
-    bench.clock.advance(TTL_SECONDS - REFRESH_SECONDS)
+    bench.clock.advance(TTL_SECONDS - REFRESH_SECONDS - 7)  # 1.5 seconds remain
     entries = await bench.enable_audit()
     request = asyncio.create_task(send(broker))
     await wait_until(lambda: any(entry["type"] == "response" for entry in entries))
