@@ -21,6 +21,15 @@ RELEASE_COMMITS = {
 PREVIOUS = RELEASE_COMMITS["0.9.0"]
 """The only release that a running cluster of this version mixes with."""
 LAYERS = ("storage", "cluster", "node", "client")
+SITE_CUSTOMIZATION = """\
+import ctypes, os
+if not hasattr(os, "memfd_create"):
+    os.MFD_CLOEXEC = 1
+    os.memfd_create = lambda name, flags=1: ctypes.CDLL(None).memfd_create(name.encode(), flags)
+if not hasattr(os, "copy_file_range"):
+    os.copy_file_range = lambda source, target, count, start, at: os.pwrite(target, os.pread(source, count, start), at)
+"""
+"""The first two releases need these functions, which conda-forge's Python lacks."""
 
 
 class ReleaseMissing(Exception):
@@ -43,6 +52,8 @@ def unpack(folder: Path, commit: str = FIRST) -> Path:
         metadata = folder / f"node/strongroom-{version}.dist-info"  # otherwise it reports the installed version
         metadata.mkdir(exist_ok=True)
         (metadata / "METADATA").write_text(f"Name: strongroom\nVersion: {version}\n")
+    if commit in {RELEASE_COMMITS["0.1.0"], RELEASE_COMMITS["0.2.0"]}:
+        (folder / "node/sitecustomize.py").write_text(SITE_CUSTOMIZATION)
     command = folder / "strongroom"
     paths = ":".join(str(folder / layer) for layer in LAYERS)
     command.write_text(
