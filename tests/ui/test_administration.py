@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 from support.fakes.sync_clouds import running_stores_for_servers
 from support.harness.clients.browser import API, Tab, unique
 from support.harness.clients.ui_commands import copy_as, run_command
+from support.harness.polling import wait_for
 from support.harness.usage import rule
 from support.servers.server import running_dev
 
@@ -116,6 +117,7 @@ def test_usage_and_audit_pages_show_a_denied_request_and_escape_its_path(admin, 
         api.write("sys/policies/acl/intern", policy=f'path "=1+1/held" {{ capabilities = ["read"]\n {group} }}')
         headers = {"X-Vault-Token": token, "X-Strongroom-Reason": "4711"}
         urllib.request.urlopen(urllib.request.Request(f"{api.address}/v1/=1+1/held", headers=headers)).close()
+        wait_for(lambda: '"4711"' in Path(directory, "audit.log").read_text())
         admin.go("sys/audit-find?path=*&result=Held")
         expect(find_row(admin, "=1+1/held")).to_contain_text("Reason: 4711")
         assert [(row["result"], row["reason"]) for row in export_csv(admin)] == [("Held", "4711")]
