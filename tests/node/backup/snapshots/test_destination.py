@@ -224,7 +224,7 @@ async def test_immutable_bucket_and_fields_of_another_type_are_accepted_with_war
 async def test_bucket_names_the_missing_library(node, monkeypatch):
     monkeypatch.setattr(opener, "open_bucket", address.open_bucket)
     monkeypatch.setattr(address, "find_spec", lambda _name: None)
-    with pytest.raises(BadRequest, match=r"strongroom\[backup\]"):
+    with pytest.raises(BadRequest, match='optional dependency group "backup"'):
         await configure(node)
 
 
