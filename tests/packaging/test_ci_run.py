@@ -16,6 +16,8 @@ from build_release import require_release_run
 
 pytestmark = pytest.mark.integration
 
+RELEASE_OVERLOAD = ["drill ARGS=overload", "drill ARGS=overload-workers"]
+SWEEP_OVERLOAD = ["drill ARGS=--storage postgresql overload", "drill ARGS=overload-pools"]
 FAKE_MAKE = '#!/bin/sh\ntest "$1" != sim\n'
 FLAKY_MAKE = r"""#!/bin/sh
 test "$1" = stage || exit 0
@@ -176,13 +178,13 @@ def test_release_continues_in_a_clone_with_the_committed_results(tmp_path):
     assert list_calls(origin, "release", "hosts", "gate", "integrations", "cluster")[0] == 0
     commit_all(origin)
     subprocess.run(["git", "clone", origin, clone], capture_output=True, check=True)
-    assert list_calls(clone, "release") == (0, ["drill ARGS=overload"])
+    assert list_calls(clone, "release") == (0, RELEASE_OVERLOAD)
     require_release_run(clone)
 
 
 def test_release_runs_only_the_named_groups_in_their_order(tmp_path, make_calls):
     code, calls = list_calls(tmp_path, "release", "overload", "gate")
-    assert (code, calls[0], sorted(calls[1:])) == (0, "drill ARGS=overload", sorted(make_calls[""]))
+    assert (code, calls[:2], sorted(calls[2:])) == (0, RELEASE_OVERLOAD, sorted(make_calls[""]))
     assert run_ci(tmp_path, FAKE_MAKE, "release", "gate").stdout.endswith("still needs: cluster integrations hosts\n")
 
 
@@ -195,13 +197,13 @@ def test_release_replaces_the_committed_results_of_other_files(tmp_path):
     list_calls(tmp_path, "release", "overload")
     (tmp_path / ".ci/other").touch()
     commit_all(tmp_path)
-    assert list_calls(tmp_path, "release", "overload") == (0, ["drill ARGS=overload"])
+    assert list_calls(tmp_path, "release", "overload") == (0, RELEASE_OVERLOAD)
     assert len(list((tmp_path / ".ci/results").iterdir())) == 1
 
 
 def test_interrupted_release_continues_with_the_interrupted_stage(tmp_path):
     list_calls(tmp_path, "release", script='test "$2" != ARGS=overload || kill -KILL 0')
-    assert list_calls(tmp_path, "release") == (0, ["drill ARGS=overload"])
+    assert list_calls(tmp_path, "release") == (0, RELEASE_OVERLOAD)
 
 
 def test_results_are_discarded_if_the_checkout_changes_during_a_release(tmp_path):
@@ -230,7 +232,7 @@ def test_stage_with_two_reruns_counts_for_a_release_only_if_both_pass(tmp_path, 
 def test_sweep_starts_with_the_named_stage_and_begins_again_when_all_has_run(tmp_path, make_calls):
     assert list_calls(tmp_path, "sweep", "0") == (0, [])
     code, calls = list_calls(tmp_path, "sweep", "toolchains", script='test "$1" != full-newest')
-    assert (code, calls[1:3], len(calls)) == (1, ["full-newest", "full-pki"], len(make_calls["sweep"]))
+    assert (code, calls[:2], len(calls)) == (1, ["full-newest", "full-pki"], len(make_calls["sweep"]))
     assert len(list_calls(tmp_path, "sweep")[1]) == len(calls)
 
 
@@ -238,7 +240,7 @@ def test_sweep_repeats_a_passed_stage_only_if_it_is_named(tmp_path):
     list_calls(tmp_path, "sweep", script='case "$*" in *overload*) kill -KILL 0 ;; esac')
     assert run_ci(tmp_path, FAKE_MAKE, "sweep", "0").stdout.endswith("continues with: overload\n")
     code, calls = list_calls(tmp_path, "sweep", "faults")
-    assert (code, calls[1:]) == (0, ["drill ARGS=overload-workers overload-pools"])
+    assert (code, calls[1:]) == (0, SWEEP_OVERLOAD)
     assert "--stage=faults" in calls[0]
 
 
@@ -251,7 +253,7 @@ def test_sweep_continues_in_a_clone_and_its_progress_does_not_outdate_a_release(
     commit_all(origin)
     subprocess.run(["git", "clone", origin, clone], capture_output=True, check=True)
     require_release_run(clone)
-    assert list_calls(clone, "sweep") == (0, ["drill ARGS=overload-workers overload-pools"])
+    assert list_calls(clone, "sweep") == (0, SWEEP_OVERLOAD)
 
 
 def test_pass_on_an_edited_checkout_does_not_count_after_an_interruption(tmp_path):
