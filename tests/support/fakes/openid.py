@@ -199,6 +199,11 @@ class OpenIDProvider:
             def generate_user_info(self, user, scope):
                 return UserInfo({**user, **provider.claims})
 
+            def encode_id_token(self, token, oauth_request):
+                """Let `provider.claims` override the standard claims too."""
+                signed = jwt.decode(super().encode_id_token(token, oauth_request), provider.keys[-1], ["ES256"])
+                return jwt.encode(signed.header, signed.claims | provider.claims, provider.keys[-1], ["ES256"])
+
         class Bearer(BearerTokenValidator):
             def authenticate_token(self, token_string):
                 return provider.tokens.get(token_string)

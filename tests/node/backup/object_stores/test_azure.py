@@ -24,6 +24,7 @@ class AnyAssertion:
 @pytest.mark.parametrize(
     "source", ["AZURE_CLIENT_SECRET", "AZURE_CLIENT_CERTIFICATE_PATH", "AZURE_FEDERATED_TOKEN_FILE"]
 )
+@pytest.mark.filterwarnings("ignore:Passing a key that is not a jwt.Key")  # MSAL does that
 async def test_application_in_the_environment_is_used_unless_the_mode_is_managed(
     server, azure, source, tmp_path, monkeypatch
 ):

@@ -1,6 +1,7 @@
 """A strict front end for moto, which adds AWS's validation and injects failures."""
 
 import asyncio
+import re
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -105,7 +106,10 @@ class StrictAWS(FakeVault):
         return None
 
     def _forward(self, received: FakeRequest) -> FakeResponse:
-        request = urllib.request.Request(self.moto.address, received.body, received.headers)
+        # moto would reject the markers of `_paginate`.
+        body = re.sub(rb"&Marker=\d+", b"", received.body)
+        headers = {name: value for name, value in received.headers.items() if name.lower() != "content-length"}
+        request = urllib.request.Request(self.moto.address, body, headers)
         try:
             with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as response:
                 return FakeResponse(response.status, response.read())

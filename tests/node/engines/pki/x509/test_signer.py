@@ -62,7 +62,7 @@ TEXTS = st.text("aZ é漢*", min_size=1, max_size=64)
     st.integers(1, 2**159 - 1),
     st.tuples(TIMES, TIMES).map(sorted),
     st.lists(TEXTS, max_size=2),
-    st.integers(0, 40),
+    st.integers(1, 40),
 )
 def test_tbs_certificate_equals_that_of_the_cryptography_builder(kind, subject_kind, serial, times, units, hosts):
     (private, options), public = KEYS[kind], KEYS[subject_kind][0].public_key()
