@@ -355,9 +355,10 @@ class EntryBuilder:
         return encoded
 
     def _format_raw_response(self, raw: EncodedResponse) -> dict[str, Any]:
+        body = raw.body.decode("utf-8", "replace") if self._entry_format.log_raw else self.hasher.hash_text(raw.body)
         return {
             "http_content_type": raw.content_type,
-            "http_raw_body": self._hash_text(raw.body.decode("utf-8", "replace")),
+            "http_raw_body": body,
             "http_status_code": raw.status,
         }
 

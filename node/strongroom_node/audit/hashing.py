@@ -57,12 +57,12 @@ class Hasher:
         outer.update(self._inner.digest())
         self._empty_string_hash = PREFIX + outer.hexdigest()  # the empty string occurs in nearly every KV response
 
-    def hash_text(self, value: str) -> str:
-        """Return the prefixed HMAC of a string."""
+    def hash_text(self, value: str | bytes) -> str:
+        """Return the prefixed HMAC of a string, or of bytes. A string and its UTF-8 encoding have the same one."""
         if not value:
             return self._empty_string_hash
         inner, outer = self._inner.copy(), self._outer.copy()
-        inner.update(value.encode("utf-8", "surrogatepass"))
+        inner.update(value.encode("utf-8", "surrogatepass") if isinstance(value, str) else value)
         outer.update(inner.digest())
         return PREFIX + outer.hexdigest()
 
@@ -77,7 +77,7 @@ class Hasher:
 
     def hash_whole(self, value: Any) -> dict[str, str]:
         """Return the object that replaces data which is too large: one HMAC of its JSON encoding."""
-        return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str).decode())}
+        return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str))}
 
     def hash_tree(self, value: Any, unhashed_keys: frozenset[str]) -> Any:
         """Replace every string with its HMAC, except keys, timestamps and strings under a key in `unhashed_keys`."""

@@ -1,5 +1,6 @@
 """The content of audit entries, and the secrets that they must not contain."""
 
+import hmac
 import json
 
 import msgspec
@@ -51,6 +52,15 @@ def test_ec2_nonce_in_metadata_is_hashed():
     for decoded in build_entries(request, Response(auth=Auth(metadata={"nonce": "n0nce"}))):
         assert "n0nce" not in str(decoded)
         assert decoded["auth"]["metadata"] == {"nonce": Hasher(b"salt").hash_text("n0nce"), "role": "web"}
+
+
+@pytest.mark.parametrize("body", [b"", "pem \xe9".encode(), b"0\x82\xff", b"0\x82\xfe"])
+def test_raw_body_is_recorded_as_the_hmac_of_its_bytes(body):
+    response = Response(raw=EncodedResponse(200, body))
+    hashed = build_entries(build_request(), response)[1]["response"]["data"]["http_raw_body"]
+    assert hashed == "hmac-sha256:" + hmac.new(b"salt", body, "sha256").hexdigest()
+    plain = build_entries(build_request(), response, log_raw=True)[1]["response"]["data"]["http_raw_body"]
+    assert plain == body.decode(errors="replace")
 
 
 def test_entry_format_matches_vault():
