@@ -15,8 +15,8 @@ _NUMBER: Final = re.compile(
 )
 
 
-class _Dumper(yaml.SafeDumper):
-    """A dumper that emits only safe types and no aliases."""
+class _Dumper(yaml.CSafeDumper):
+    """A dumper that emits only safe types and no aliases. Like Go's, it escapes characters such as emoji."""
 
     def ignore_aliases(self, data: Any) -> bool:
         """Disable aliases, so that every value is written in full."""
@@ -24,13 +24,15 @@ class _Dumper(yaml.SafeDumper):
         return True
 
 
-def _represent_string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
+def _represent_string(dumper: _Dumper, text: str) -> yaml.ScalarNode:
+    # As in JSON output. Only a local name can have a lone surrogate, because the server accepts none.
+    text = text.encode(errors="replace").decode()
     if "\n" in text:
         return dumper.represent_scalar(_STRING_TAG, text, style="|")
     return dumper.represent_scalar(_STRING_TAG, text, style=None if _is_unambiguous_string(dumper, text) else '"')
 
 
-def _is_unambiguous_string(dumper: yaml.SafeDumper, text: str) -> bool:
+def _is_unambiguous_string(dumper: _Dumper, text: str) -> bool:
     """Return whether all parsers read an unquoted word as a string.
 
     For example, y and n are booleans in YAML 1.1, and 6E7 is a number in YAML 1.2.
@@ -40,12 +42,12 @@ def _is_unambiguous_string(dumper: yaml.SafeDumper, text: str) -> bool:
     return _resolve_tag(dumper, text) == _STRING_TAG
 
 
-def _resolve_tag(dumper: yaml.SafeDumper, text: str) -> str:
+def _resolve_tag(dumper: _Dumper, text: str) -> str:
     """Return the YAML 1.1 tag of an unquoted word."""
     return str(dumper.resolve(yaml.ScalarNode, text, (True, False)))
 
 
-def _represent_number(dumper: yaml.SafeDumper, number: Number) -> yaml.ScalarNode:
+def _represent_number(dumper: _Dumper, number: Number) -> yaml.ScalarNode:
     """Keep a number's notation if all parsers read it as a number; 1E5 is a string in YAML 1.1."""
     if _resolve_tag(dumper, number.text) == _FLOAT_TAG:
         return dumper.represent_scalar(_FLOAT_TAG, number.text)

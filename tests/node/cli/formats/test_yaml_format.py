@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from strongroom_client.json_text import Number
 from strongroom_node.cli.formats.yaml_format import dump_yaml
+from strongroom_node.cli.output import format_yaml
 
 # Plain scalars that are not strings in the core schema of YAML 1.2.2, section 10.3.2.
 NOT_TEXT_IN_12 = re.compile(
@@ -36,3 +37,21 @@ def test_any_string_round_trips(text: str) -> None:
 
 def test_numbers_are_not_quoted() -> None:
     assert dump_yaml({"a": Number("1.10"), "b": Number("1E5")}) == "a: 1.10\nb: 100000.0\n"
+
+
+texts = st.text() | st.text(alphabet="a \n\t\r\x00\x7f\x85\xa0\u2028\ufeff\uffff\U0001f511:-#'\"", max_size=6)
+documents = st.recursive(
+    st.none() | st.booleans() | st.integers() | texts,
+    lambda children: st.lists(children, max_size=3) | st.dictionaries(texts, children, max_size=3),
+    max_leaves=6,
+)
+
+
+@pytest.mark.integration
+@given(documents)
+def test_any_document_round_trips(document) -> None:
+    assert yaml.safe_load(format_yaml(document) + "\n") == document
+
+
+def test_undecodable_file_name_is_written_as_in_json() -> None:
+    assert dump_yaml({"file": "a\udcff.hcl"}) == "file: a?.hcl\n"
