@@ -42,6 +42,8 @@ PERIODS_MAX: Final = 100
 """How many gaps are reported. A log that was filtered with grep has one after most lines."""
 
 _PARTIAL_LINE_WAIT_SECONDS: Final = 0.5
+_PROGRESS_STEP_BYTES: Final = 1 << 20
+"""An update of the progress for each line would take a fifth of the time."""
 
 
 class FileUnreadable(Exception):
@@ -154,6 +156,7 @@ class LogReader:
         size = 0 if path == "-" or not source.seekable() else os.fstat(source.fileno()).st_size
         content = open_decompressed(source)
         read_bytes = 0
+        next_progress_bytes = 0
         while line := content.readline(LINE_BYTES_MAX):
             if self._requires_chain and not line.endswith(b"\n"):  # a live log can end with a write in progress
                 time.sleep(_PARTIAL_LINE_WAIT_SECONDS)
@@ -161,7 +164,9 @@ class LogReader:
             if not read_bytes:
                 self.fingerprints.add(compute_fingerprint(line))
             read_bytes += len(line)
-            progress.show_bytes(phase, source.tell() if size and content is not source else read_bytes, size)
+            if read_bytes >= next_progress_bytes:
+                next_progress_bytes = read_bytes + _PROGRESS_STEP_BYTES
+                progress.show_bytes(phase, source.tell() if size and content is not source else read_bytes, size)
             self._track_line(line)
             yield line
 

@@ -1,10 +1,11 @@
 """Reduce audit logs to the distinct requests that `policy try` evaluates. No parameter, token or address is kept."""
 
-import json
 from collections.abc import Iterator
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
+
+import msgspec
 
 from strongroom_node.audit.callers import parse_login_metadata
 from strongroom_node.cli.audit_logs.reader import FileUnreadable, LogReader, format_periods
@@ -30,6 +31,19 @@ class _Request(NamedTuple):
     operation: str
     path: str
     allowed: bool
+
+
+class _Entry(msgspec.Struct):
+    """The fields of an audit entry that are read. The decoder skips the others, such as the response."""
+
+    type: str
+    time: str
+    request: msgspec.Raw
+    auth: msgspec.Raw = msgspec.Raw(b"null")
+    error: str = ""
+
+
+_decode_entry: Final = msgspec.json.Decoder(_Entry).decode
 
 
 class AuditedRequests(NamedTuple):
@@ -96,10 +110,12 @@ def _parse_entry(line: bytes, namespace: str) -> tuple[_Request, datetime] | Non
 
     Only response entries count: every request has one, whereas a denied request may lack a request entry.
     """
-    entry = json.loads(line[line.index(b"{") :])
-    request = entry["request"]
-    auth = entry.get("auth") or {}
-    if entry["type"] != "response" or request["operation"] not in _OPERATIONS or not request.get("client_token"):
+    entry = _decode_entry(line[line.index(b"{") :])
+    if entry.type != "response":
+        return None
+    request = msgspec.json.decode(entry.request)
+    auth = msgspec.json.decode(entry.auth) or {}
+    if request["operation"] not in _OPERATIONS or not request.get("client_token"):
         return None
     policies = auth.get("token_policies") or auth.get("policies")
     if not policies or (request.get("namespace") or {}).get("path", "").strip("/") != namespace:
@@ -117,5 +133,5 @@ def _parse_entry(line: bytes, namespace: str) -> tuple[_Request, datetime] | Non
         tuple(map(str, auth.get("identity_policies") or ())),
         request["operation"],
         path,
-        bool((auth.get("policy_results") or {}).get("allowed", "permission denied" not in entry.get("error", ""))),
-    ), datetime.fromisoformat(entry["time"]).astimezone(UTC)
+        bool((auth.get("policy_results") or {}).get("allowed", "permission denied" not in entry.error)),
+    ), datetime.fromisoformat(entry.time).astimezone(UTC)
