@@ -54,7 +54,7 @@ class SyncClient:
     which to send the request once more, or an empty string.
 
     With a `pool`, reads reuse a connection, and are repeated once if the server closes it without a response. A write
-    always gets a new connection, so reuse can neither repeat it nor leave its result unknown.
+    gets a new connection unless the pool says otherwise, so reuse can neither repeat it nor leave its result unknown.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class SyncClient:
         settings = self.settings._replace(**{"address": self._endpoint.address.geturl(), **changes})
         return self._copy(settings, self._token)
 
-    def _copy(self, settings: Settings, token: str) -> SyncClient:
+    def _copy(self, settings: Settings, token: str, pool: ConnectionPool | None = None) -> SyncClient:
         return SyncClient(
             settings,
             token,
@@ -103,7 +103,7 @@ class SyncClient:
             sleep=self._sleep,
             on_pending=self._on_pending,
             on_denied=self._on_denied,
-            pool=self._shared_pool,
+            pool=pool or self._shared_pool,
         )
 
     @contextlib.contextmanager
@@ -112,12 +112,23 @@ class SyncClient:
 
         The connection is replaced if the server closes it. A read that is in flight then is repeated; a write fails.
         """
-        pool = self._keep_alive_pool = ConnectionPool(float("inf"), self._pool.tls_contexts)
+        pool = self._keep_alive_pool = ConnectionPool(float("inf"), self._pool.tls_contexts, reuses_for_writes=True)
         try:
             yield
         finally:
             self._keep_alive_pool = None
             pool.close()
+
+    @contextlib.contextmanager
+    def keep_connections(self) -> Iterator[SyncClient]:
+        """Yield a copy for many requests, also on several threads. It reuses connections even for writes.
+
+        The copy takes over this client's idle connections.
+        """
+        pool = ConnectionPool(float("inf"), self._pool.tls_contexts, reuses_for_writes=True)
+        pool.take_over(self._pool)
+        with contextlib.closing(pool):
+            yield self._copy(self.settings._replace(address=self._endpoint.address.geturl()), self._token, pool)
 
     def call(
         self,
@@ -136,18 +147,20 @@ class SyncClient:
         request. `not_found_ok` returns a 404 response, which is empty or has only warnings, instead of raising; an
         unknown namespace still raises. Raises ClientError.
         """
-        content = None if body is None else encode_json(body)
-        request = self.build(method, path, content, query, is_wrapped=is_wrapped)
+        request = self.build_json(method, path, body, query, is_wrapped=is_wrapped)
         if self.is_dry_run and not ignore_dry_run:
             raise DryRun(request)
-        response = self._send_with_retries(request)
+        return self.complete(request, self.send(request), not_found_ok=not_found_ok)
+
+    def complete(self, request: Request, response: Response, *, not_found_ok: bool) -> Response:
+        """Finish a `call` with the response of `send`: prompt if needed, and raise ClientError for an error status."""
         if response.status == 403 and self._on_denied and (factors := self._on_denied(self, request, response)):
             request.headers["X-Vault-MFA"] = ",".join(filter(None, (request.headers.get("X-Vault-MFA"), factors)))
-            response = self._send_with_retries(request)
+            response = self.send(request)
         if response.get_header(APPROVAL_HEADER):
             if self._on_pending is None:
                 raise ResponseInvalid(_APPROVAL_REQUIRED_MESSAGE)
-            response = self._on_pending(self, path, response)
+            response = self._on_pending(self, request.path, response)
         if response.status < 300:
             return response
         error = build_api_error(request, response)
@@ -159,6 +172,10 @@ class SyncClient:
         """Request a file below `/ui/` without the token, and return any response. Raises ClientError."""
         request = self._endpoint.build_request("GET", path, None, None, "", "")
         return self._send(request._replace(url=f"{self._endpoint.base_url}/ui/{path}"))
+
+    def build_json(self, method: str, path: str, body: Any, query: Query | None, *, is_wrapped: bool) -> Request:
+        """Build a request with a JSON body, or without one for None. Raises ContentInvalid."""
+        return self.build(method, path, None if body is None else encode_json(body), query, is_wrapped=is_wrapped)
 
     def build(
         self,
@@ -233,7 +250,8 @@ class SyncClient:
                 raise build_api_error(request, rejection)
             request, may_redirect = redirected, False
 
-    def _send_with_retries(self, request: Request) -> Response:
+    def send(self, request: Request) -> Response:
+        """Send a request with its retries, also in a dry run, and return any response. Raises ClientError."""
         attempt = 0
         while True:
             response = None
@@ -307,9 +325,9 @@ class SyncClient:
         target = self._endpoint.resolve_target(request)
         headers = {**self._endpoint.build_auth_headers(target), **request.headers, "Connection": connection_option}
         is_read = _is_read(request)
-        may_reuse = connection_option == "keep-alive" and (is_read or self._keep_alive_pool is not None)
-        pool = self._keep_alive_pool if may_reuse and self._keep_alive_pool else self._pool
-        connection = pool.acquire(target, settings, may_reuse=may_reuse)
+        is_kept = connection_option == "keep-alive"
+        pool = self._keep_alive_pool if is_kept and self._keep_alive_pool else self._pool
+        connection = pool.acquire(target, settings, may_reuse=is_kept and (is_read or pool.reuses_for_writes))
         try:
             return connection, _send_on(connection, target, request, upload, headers)
         except ConnectionFailed as error:

@@ -4,7 +4,7 @@ import http.client
 import socket
 import ssl
 import time
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -120,18 +120,21 @@ class PooledConnection(NamedTuple):
 
 
 class ConnectionPool:
-    """Holds one idle connection for each server. Threads may share it: a connection in use is not in the pool."""
+    """Holds the idle connections to each server. Threads may share it: a connection in use is not in the pool."""
 
-    def __init__(self, reuse_seconds: float, tls_contexts: TLSContextCache | None = None) -> None:
+    def __init__(
+        self, reuse_seconds: float, tls_contexts: TLSContextCache | None = None, *, reuses_for_writes: bool = False
+    ) -> None:
         self.reuse_seconds = reuse_seconds
+        self.reuses_for_writes = reuses_for_writes
         self.tls_contexts = tls_contexts or TLSContextCache()
-        self._idle: dict[Hashable, PooledConnection] = {}
+        self._idle: dict[Hashable, list[PooledConnection]] = {}
 
     def acquire(self, target: Target, settings: Settings, *, may_reuse: bool) -> PooledConnection:
-        """Return the target's idle connection, or replace it with a new one. Raises SettingsInvalid."""
+        """Return an idle connection to the target, or replace one with a new one. Raises SettingsInvalid."""
         route = target.url.scheme, target.url.netloc, target.socket_path, settings.proxy
         key = route, select_tls_settings(settings), settings.tls_server_name, settings.timeout_seconds
-        if idle := self._idle.pop(key, None):
+        if idle := self._pop(key):
             if may_reuse and time.monotonic() < (idle.expires_at or 0) and _is_usable(idle.http):
                 return idle
             idle.http.close()
@@ -142,16 +145,31 @@ class ConnectionPool:
         """Take back a connection whose response has been read completely."""
         if connection.expires_at is None:
             connection = connection._replace(expires_at=time.monotonic() + self.reuse_seconds)
-        is_reusable = self.reuse_seconds and connection.http.sock is not None
-        if not is_reusable or self._idle.setdefault(connection.key, connection) is not connection:
+        if self.reuse_seconds and connection.http.sock is not None:
+            self._idle.setdefault(connection.key, []).append(connection)
+        else:
             connection.http.close()
+
+    def take_over(self, other: ConnectionPool) -> None:
+        """Move the idle connections of another pool into this one. They keep their expiry."""
+        for connection in other._pop_all():
+            self.release(connection)
 
     def close(self) -> None:
         """Close the idle connections. From now on, each request gets a new connection."""
         self.reuse_seconds = 0.0
+        for connection in self._pop_all():
+            connection.http.close()
+
+    def _pop(self, key: Hashable) -> PooledConnection | None:
+        try:
+            return self._idle[key].pop()
+        except LookupError:
+            return None
+
+    def _pop_all(self) -> Iterator[PooledConnection]:
         for key in list(self._idle):
-            if idle := self._idle.pop(key, None):
-                idle.http.close()
+            yield from iter(partial(self._pop, key), None)
 
 
 def _is_usable(connection: http.client.HTTPConnection) -> bool:

@@ -1,6 +1,7 @@
 """The context of a running command: arguments, flags, streams, and requests to the server."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from importlib import import_module
 from typing import Any, Final, NamedTuple
 
@@ -122,12 +123,18 @@ class Context(NamedTuple):
         from strongroom_node.cli.progress import show_progress_if_slow  # help and completion need no threads
 
         wait_subject = "approval" if self.flags.get_bool("wait-for-approval") else "the server"
-        try:
-            with show_progress_if_slow(self.streams.stderr, f"Waiting for {wait_subject}"):
-                return action()
-        except DryRun:
-            raise
-        except ContentInvalid as error:
-            raise UsageFailed(str(error)) from error
-        except ClientError as error:
-            raise CommandFailed(f"{error_prefix}: {error}" if error_prefix else str(error), SERVER_ERROR) from error
+        with translate_errors(error_prefix), show_progress_if_slow(self.streams.stderr, f"Waiting for {wait_subject}"):
+            return action()
+
+
+@contextmanager
+def translate_errors(error_prefix: str) -> Iterator[None]:
+    """Turn a client's error into CommandFailed, with the message "<error_prefix>: <error>"."""
+    try:
+        yield
+    except DryRun:
+        raise
+    except ContentInvalid as error:
+        raise UsageFailed(str(error)) from error
+    except ClientError as error:
+        raise CommandFailed(f"{error_prefix}: {error}" if error_prefix else str(error), SERVER_ERROR) from error

@@ -34,3 +34,7 @@ class UsageFailed(CommandFailed):
 
     def __init__(self, text: str) -> None:
         super().__init__(text, USAGE_ERROR)
+
+
+class RequestsAbandoned(KeyboardInterrupt):
+    """The command was interrupted while other threads waited for responses."""

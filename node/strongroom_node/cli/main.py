@@ -10,7 +10,7 @@ from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.command import UNLIMITED, Command, CommandEntry, CommandGroup
 from strongroom_node.cli.context import PROGRAM, ClientCache, Context
-from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, RequestsAbandoned, UsageFailed
 from strongroom_node.cli.flags import parse_flags, separate_arguments
 from strongroom_node.cli.lookup import CommandMatch, find_command, load_command, suggest_commands
 from strongroom_node.cli.streams import OutputFailed, Streams
@@ -39,11 +39,13 @@ def main() -> int:
     name = os.path.basename(sys.argv[0])  # noqa: PTH119  -- pathlib costs 5 ms at each start
     program = name if name in PROGRAM_NAMES else PROGRAM
     streams = _open_standard_streams()
+    has_blocked_threads = False
     try:
         code = run(sys.argv[1:], os.environ, streams, program)
         streams.flush()
-    except KeyboardInterrupt:
+    except KeyboardInterrupt as interruption:
         code = EXIT_INTERRUPTED
+        has_blocked_threads = isinstance(interruption, RequestsAbandoned)
     except OutputFailed as error:
         if str(error):
             streams.print_stderr(str(error))
@@ -55,6 +57,8 @@ def main() -> int:
             stream.flush()
         except OSError:  # discard the output, or Python retries the flush at exit and changes the exit code
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+    if has_blocked_threads:  # Python would wait for them, for a minute if the server hangs
+        os._exit(code)
     return code
 
 

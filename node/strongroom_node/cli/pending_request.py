@@ -35,10 +35,17 @@ def handle_pending_request(context: Context, client: SyncClient, path: str, resp
     try:
         _wait_for_decision(client, pending_request)
     except BaseException:  # withdraw the request: only this process has its wrapping token
-        with suppress(ClientError):
-            client.call("PUT", pending_request.deny_path, {"accessor": pending_request.accessor})
+        withdraw_request(client, path, response)
         raise
     return client.call("PUT", pending_request.unwrap_path, {"token": pending_request.token}, not_found_ok=True)
+
+
+def withdraw_request(client: SyncClient, path: str, response: Response) -> None:
+    """Withdraw the request that `response` holds for approval. A failure is ignored, because the request expires."""
+    with suppress(ClientError):
+        pending_request = parse_pending_request(path, response)
+        client = client.with_settings(wrap_ttl="", retries_max=0)
+        client.call("PUT", pending_request.deny_path, {"accessor": pending_request.accessor})
 
 
 def _print_wrapping_token(context: Context, response: Response) -> int:

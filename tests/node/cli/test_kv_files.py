@@ -186,6 +186,22 @@ def test_import_checks_all_files_first_and_follows_no_link(user):
     assert user.run("kv get -field=kind v2/b") == "Secret"
 
 
+@both_versions
+def test_import_spends_one_use_of_a_token_for_each_request_and_resumes_with_another(user, mount):
+    for number in range(80):
+        user.write_file(f"in/{number}.env", f"A={number}")
+    line = f"kv import -yes {mount}/app in"
+    uses_per_write = 2 if mount == "v1" else 1
+    user.run("policy write limited -", stdin=io.BytesIO(b'path "*" { capabilities = ["create", "read", "update"] }'))
+
+    def create_token(write_count):
+        return user.run(f"token create -policy=limited -field=token -use-limit={80 + write_count * uses_per_write}")
+
+    assert "At least 33 of 80 secrets were written" in user.run(line, 2, VAULT_TOKEN=create_token(33))
+    assert "Wrote 47 secrets; 33 unchanged" in user.run(line, VAULT_TOKEN=create_token(47))
+    assert "Wrote 0 secrets; 80 unchanged" in user.run(line)
+
+
 def test_diff_compares_versions_and_paths_and_hides_values(user):
     user.put("v2/a", {"same": "s3cret", "type": 1, "old": "s3cret"})
     user.run("kv diff v2/a", 2)

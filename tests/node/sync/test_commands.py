@@ -53,6 +53,16 @@ async def test_destination_write_reads_the_credential_from_stdin_not_argv_and_wo
     assert "TYPE/NAME" in (await cli("destination read ../config")).err
 
 
+async def test_many_secrets_are_added_together_and_reported_in_order(cli, sync, store):
+    names = [f"s{number:02}" for number in range(24)]
+    for name in names:
+        await sync.write(name, n=1)
+    arguments = [f"kv/{name}" for name in (*names[:20], "missing", *names[20:])]
+    added = await cli(f"add -format=json {MAIN} {' '.join(arguments)}")
+    assert (added.code, "kv/missing does not exist" in added.err) == (2, True)
+    assert [entry["secret_name"] for entry in added.json] == sorted(store.read_values()) == names
+
+
 async def test_secrets_are_added_shown_and_removed_and_one_failure_does_not_stop_the_others(cli, sync, store):
     for name in ("app", "db"):
         await sync.write(name, n=1)

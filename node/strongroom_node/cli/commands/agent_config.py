@@ -11,7 +11,9 @@ from strongroom_client.common.files import write_atomically
 from strongroom_client.environment import get_variable
 from strongroom_client.request import clean_path
 from strongroom_client.settings import Settings
+from strongroom_node.cli.bulk import BulkClient, Call, open_job
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.kv_folder import build_data_path, join_path, list_folder
 from strongroom_node.cli.commands.kv_path import KVPath, find_kv_mount
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
@@ -105,13 +107,17 @@ def _list_connection_settings(settings: Settings) -> list[tuple[str, str]]:
 def _build_templates(context: Context) -> Iterator[str]:
     """Yield an `env_template` for each field of each secret. Duplicate variable names get a numeric suffix."""
     names: set[str] = set()
-    for secret in dict.fromkeys(
-        secret for path in context.flags.get_list("path") for secret in _expand_secret_paths(context, path)
-    ):
-        path, prefix = (
-            (secret.build_v2_path("data"), ".Data.data") if secret.version == 2 else (secret.v1_path, ".Data")
-        )
-        data = context.call(f'Error: could not read secret at "{path}"', "GET", path).data()
+    with open_job(context) as bulk:
+        arguments = context.flags.get_list("path")
+        secrets = list(dict.fromkeys(secret for path in arguments for secret in _expand_path(context, bulk, path)))
+        calls = [
+            Call(f'Error: could not read secret at "{path}"', "GET", path) for path in map(build_data_path, secrets)
+        ]
+        responses = list(bulk.read_all(calls, "secrets"))
+    for secret, response in zip(secrets, responses, strict=True):
+        path = build_data_path(secret)
+        prefix = ".Data.data" if secret.version == 2 else ".Data"
+        data = response.data()
         for field in sorted((data.get("data") or {}) if secret.version == 2 else data):
             name = base = "_".join(re.findall(r"[^\W_]+", f"{secret.key.rpartition('/')[2]} {field}")).upper() or "_"
             number = 1
@@ -125,8 +131,8 @@ def _build_templates(context: Context) -> Iterator[str]:
             yield _ENV_TEMPLATE_STANZA.format(name=_quote_hcl(name), contents=_quote_hcl(contents))
 
 
-def _expand_secret_paths(context: Context, argument: str) -> Iterator[KVPath]:
-    """Yield the secret at a path, or every secret below a path that ends in `/*`."""
+def _expand_path(context: Context, bulk: BulkClient, argument: str) -> list[KVPath]:
+    """Return the secret at a path, or every secret below a path that ends in `/*`."""
     path = clean_path(argument)
     is_recursive = path.endswith("/*")
     path = path.removesuffix("/*")
@@ -139,15 +145,11 @@ def _expand_secret_paths(context: Context, argument: str) -> Iterator[KVPath]:
     if version == 2 and key.partition("/")[0] in ("data", "metadata"):
         key = key.partition("/")[2]
     secret = KVPath(mount, key, version)
-    yield from _walk_secrets(context, secret) if is_recursive else (secret,)
-
-
-def _walk_secrets(context: Context, directory: KVPath) -> Iterator[KVPath]:
-    path = directory.build_v2_path("metadata") if directory.version == 2 else directory.v1_path
-    listing = context.call(f'Error: could not list "{path}"', "GET", path, query={"list": "true"}).data()
-    for name in sorted(listing.get("keys") or ()):
-        child = directory._replace(key=f"{directory.key}/{name}".strip("/"))
-        yield from _walk_secrets(context, child) if name.endswith("/") else (child,)
+    if not is_recursive:
+        return [secret]
+    if not (names := list_folder(bulk, secret)):
+        raise CommandFailed(f'Error: could not list "{path}": no secrets found')
+    return [join_path(secret, name) for name in names]
 
 
 def _quote_json(text: str) -> str:

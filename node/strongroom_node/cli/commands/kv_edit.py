@@ -14,8 +14,15 @@ from typing import Any, Final
 
 from strongroom_client.common.files import write_atomically
 from strongroom_client.decoding import decode_document
+from strongroom_node.cli.bulk import open_job
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.kv_folder import WriteConflict, read_secret, resolve_argument, write_secret
+from strongroom_node.cli.commands.kv_folder import (
+    SecretWrite,
+    WriteConflict,
+    read_secret,
+    resolve_argument,
+    write_secrets,
+)
 from strongroom_node.cli.commands.kv_path import MOUNT, KVPath
 from strongroom_node.cli.commands.plans import report_success
 from strongroom_node.cli.context import Context
@@ -104,7 +111,8 @@ class _EditSession:
             self._context.streams.print_line("No changes.")
             return OK
         try:
-            write_secret(self._context, self._kv, edited, self._stored)
+            with open_job(self._context) as bulk:
+                list(write_secrets(bulk, [SecretWrite(self._kv, edited, self._stored)]))
         except WriteConflict as conflict:
             raise CommandFailed(f"Nothing was saved. {conflict} {self._merge_latest(original, edited)}") from conflict
         return report_success(self._context, f"Saved {self._kv.v1_path}: {describe_changes(changes)}.")

@@ -2,32 +2,33 @@
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from strongroom_client.decoding import decode_document
 from strongroom_client.json_text import find_unencodable_key, is_encodable
+from strongroom_node.cli.bulk import open_job
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.kv_folder import StoredSecret, join_path, read_secret, resolve_argument, write_secret
+from strongroom_node.cli.commands.kv_folder import (
+    SecretWrite,
+    StoredSecret,
+    join_path,
+    read_secrets,
+    resolve_argument,
+    write_secrets,
+)
 from strongroom_node.cli.commands.kv_path import MOUNT, KVPath
 from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
+from strongroom_node.cli.commands.signals import handle_first_signal, interrupt_command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.progress import ProgressLine
 from strongroom_node.cli.secret_files.changes import compare_keys, describe_changes
 from strongroom_node.cli.secret_files.file_names import decode_file_path
 from strongroom_node.cli.secret_files.formats import parse_secret
 from strongroom_node.cli.secret_files.variable_values import format_variable
 from strongroom_node.cli.streams import STDIN_LABEL, read_file
-
-
-class _PlannedWrite(NamedTuple):
-    kv: KVPath
-    data: dict[str, Any]
-    previous: StoredSecret
-    description: str
 
 
 def _import_secrets(context: Context) -> int:
@@ -40,14 +41,15 @@ def _import_secrets(context: Context) -> int:
     else:
         files = {target: source}
     secrets = {kv: _parse_file(context, path) for kv, path in files.items()}
-    writes = []
-    with ProgressLine(context.streams.stderr) as progress:
-        for count, (kv, data) in enumerate(secrets.items()):
-            progress.show_count("Planning", count, "secrets", len(secrets))
-            if write := _plan_write(context, kv, data, is_dotenv=_is_dotenv_name(files[kv])):
-                writes.append(write)
+    with open_job(context) as bulk:
+        stored_secrets = read_secrets(bulk, list(secrets))
+    writes = [
+        write
+        for (kv, data), previous in zip(secrets.items(), stored_secrets, strict=True)
+        if (write := _plan_write(context, kv, data, previous, is_dotenv=_is_dotenv_name(files[kv])))
+    ]
     if writes:
-        confirm_plan(context, [write.description for write in writes])
+        confirm_plan(context, list(map(_describe_write, writes)))
         _apply_writes(context, writes)
     unchanged_count = len(secrets) - len(writes)
     return report_success(
@@ -117,8 +119,9 @@ def _parse_file(context: Context, path: str) -> dict[str, Any]:
     return data
 
 
-def _plan_write(context: Context, kv: KVPath, imported: dict[str, Any], *, is_dotenv: bool) -> _PlannedWrite | None:
-    previous = read_secret(context, kv)
+def _plan_write(
+    context: Context, kv: KVPath, imported: dict[str, Any], previous: StoredSecret, *, is_dotenv: bool
+) -> SecretWrite | None:
     current = previous.data or {}
     if is_dotenv:  # the format has only text, so an exported number must not come back as a change
         imported = imported | {
@@ -128,22 +131,31 @@ def _plan_write(context: Context, kv: KVPath, imported: dict[str, Any], *, is_do
             or (value is None and imported.get(key) == "null")  # as release 0.5.0 exported it
         }
     data = imported if context.flags.get_bool("replace") else current | imported
-    changes = compare_keys(current, data)
-    if not changes and previous.data is not None:
-        return None
+    return SecretWrite(kv, data, previous) if previous.data is None or compare_keys(current, data) else None
+
+
+def _describe_write(write: SecretWrite) -> str:
+    kv, data, previous = write
     verb = "Create" if previous.data is None else "Update" if kv.version == 2 else "Overwrite unversioned"
-    return _PlannedWrite(kv, data, previous, f"{verb} {kv.v1_path}: {describe_changes(changes) or 'no keys'}")
+    return f"{verb} {kv.v1_path}: {describe_changes(compare_keys(previous.data or {}, data)) or 'no keys'}"
 
 
-def _apply_writes(context: Context, writes: list[_PlannedWrite]) -> None:
-    with ProgressLine(context.streams.stderr) as progress:
-        for count, write in enumerate(writes):
-            progress.show_count("Importing", count, "secrets", len(writes))
-            try:
-                write_secret(context, write.kv, write.data, write.previous)
-            except CommandFailed as error:
-                hint = f"{count:,} of {len(writes):,} secrets were written. Run the command again to resume."
-                raise CommandFailed(f"{error}\n\n{hint}", error.code) from error.__cause__
+def _apply_writes(context: Context, writes: list[SecretWrite]) -> None:
+    written_count = 0
+
+    def describe_state() -> str:
+        """Give a lower bound, because a write whose response is missing may have succeeded."""
+        return f"At least {written_count:,} of {len(writes):,} secrets were written. Run the command again to resume."
+
+    try:
+        with handle_first_signal(interrupt_command), open_job(context) as bulk:
+            for _ in write_secrets(bulk, writes):
+                written_count += 1
+    except CommandFailed as error:
+        raise CommandFailed(f"{error}\n\n{describe_state()}", error.code) from error.__cause__
+    except KeyboardInterrupt:
+        context.streams.print_stderr(f"Interrupted. {describe_state()}")
+        raise
 
 
 IMPORT: Final = Command(

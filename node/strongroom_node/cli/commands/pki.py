@@ -1,7 +1,9 @@
 """`pki`: verify, list and create issuers across mounts."""
 
+from collections.abc import Sequence
 from typing import Any, Final
 
+from strongroom_node.cli.bulk import Call, read_all
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
@@ -35,13 +37,21 @@ _CRITERIA: Final = (
 
 def _read_issuer(context: Context, path: str) -> dict[str, Any]:
     """Read an issuer's certificate and chain by its path, such as `pki/issuer/default`."""
-    issuer_path = path.strip("/").removesuffix("/json")
-    if "/issuer/" not in f"/{issuer_path}":
-        raise UsageFailed(f"{path} is not an issuer path, such as pki/issuer/default")
-    issuer_response = context.call(f"Error reading {path}", "GET", f"{issuer_path}/json").data()
-    if not issuer_response.get("certificate"):
-        raise CommandFailed(f"There is no certificate at {path}")
-    return issuer_response
+    return _read_issuers(context, [path])[0]
+
+
+def _read_issuers(context: Context, paths: Sequence[str]) -> list[dict[str, Any]]:
+    calls = []
+    for path in paths:
+        issuer_path = path.strip("/").removesuffix("/json")
+        if "/issuer/" not in f"/{issuer_path}":
+            raise UsageFailed(f"{path} is not an issuer path, such as pki/issuer/default")
+        calls.append(Call(f"Error reading {path}", "GET", f"{issuer_path}/json"))
+    issuers = [response.data() for response in read_all(context, calls, "issuers")]
+    for path, issuer in zip(paths, issuers, strict=True):
+        if not issuer.get("certificate"):
+            raise CommandFailed(f"There is no certificate at {path}")
+    return issuers
 
 
 def _evaluate_issuance_criteria(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
@@ -91,16 +101,14 @@ def _verify_sign(context: Context) -> int:
 
 def _list_intermediates(context: Context) -> int:
     parent = _read_issuer(context, context.arguments[0])
-    paths = context.arguments[1:] or _list_pki_mounts(context)
+    paths = _list_issuers(context, context.arguments[1:] or _list_pki_mounts(context))
     matches_by_path: dict[str, bool] = {}
-    for issuer_path in paths:
-        for path in [issuer_path] if "/issuer/" in issuer_path else _list_issuers(context, issuer_path):
-            child = _read_issuer(context, path)
-            criteria_met = _evaluate_issuance_criteria(parent, child)
-            name = child.get("issuer_name") if context.flags.get_bool("use_names") else ""
-            matches_by_path[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
-                criteria_met[criterion] for flag, criterion in _CRITERIA if context.flags.get_bool(flag.name)
-            )
+    for path, child in zip(paths, _read_issuers(context, paths), strict=True):
+        criteria_met = _evaluate_issuance_criteria(parent, child)
+        name = child.get("issuer_name") if context.flags.get_bool("use_names") else ""
+        matches_by_path[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
+            criteria_met[criterion] for flag, criterion in _CRITERIA if context.flags.get_bool(flag.name)
+        )
     if context.format != "table":
         return print_value(context, matches_by_path)
     rows = [(path, str(is_match).lower()) for path, is_match in sorted(matches_by_path.items())]
@@ -113,12 +121,20 @@ def _list_pki_mounts(context: Context) -> list[str]:
     return [path for path, mount in mounts.items() if isinstance(mount, dict) and mount.get("type") == "pki"]
 
 
-def _list_issuers(context: Context, mount: str) -> list[str]:
-    mount_path = mount.strip("/")
-    response = context.call(
-        f"Error listing {mount}", "GET", f"{mount_path}/issuers", query={"list": "true"}, not_found_ok=True
-    )
-    return [f"{mount_path}/issuer/{name}" for name in response.data().get("keys") or []]
+def _list_issuers(context: Context, paths: Sequence[str]) -> list[str]:
+    """Replace the path of each mount by those of its issuers."""
+    calls = {
+        mount: Call(
+            f"Error listing {mount}", "GET", f"{mount.strip('/')}/issuers", query={"list": "true"}, not_found_ok=True
+        )
+        for mount in paths
+        if "/issuer/" not in mount
+    }
+    issuers_by_mount = {
+        mount: [f"{mount.strip('/')}/issuer/{name}" for name in response.data().get("keys") or []]
+        for mount, response in zip(calls, read_all(context, list(calls.values()), "mounts"), strict=True)
+    }
+    return [issuer_path for path in paths for issuer_path in issuers_by_mount.get(path, [path])]
 
 
 def _issue_intermediate(context: Context) -> int:

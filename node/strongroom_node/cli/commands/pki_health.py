@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple
 
+from strongroom_node.cli.bulk import Call, read_all
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pki_health_config import PARENT_CHECKS, HealthConfig, load_health_config
 from strongroom_node.cli.context import Context
@@ -63,6 +64,12 @@ class PKIMount:
         """List the keys at a path."""
         return [str(name) for name in self.read(path, is_list=True).get("keys") or []]
 
+    def read_each(self, collection: str, path_template: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Return the name and data of each item of a collection. `path_template` has `{}` in place of the name."""
+        names = self.list_keys(collection)
+        calls = [Call("", "GET", f"{self.path}/{path_template.format(name)}", not_found_ok=True) for name in names]
+        return zip(names, (response.data() for response in read_all(self._context, calls, collection)), strict=True)
+
 
 def _check_expiry(
     mount: PKIMount, path: str, description: str, expiry: datetime, thresholds: dict[Status, timedelta]
@@ -78,8 +85,8 @@ def _check_expiry(
 def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:
     from cryptography import x509
 
-    for name in mount.list_keys("issuers"):
-        certificate_pem = str(mount.read(f"issuer/{name}/json").get("certificate", ""))
+    for name, issuer in mount.read_each("issuers", "issuer/{}/json"):
+        certificate_pem = str(issuer.get("certificate", ""))
         certificate = x509.load_pem_x509_certificate(certificate_pem.encode())
         kind = "root" if certificate.issuer == certificate.subject else "intermediate"
         thresholds = {
@@ -94,8 +101,8 @@ def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:
 def _check_crl_validity(mount: PKIMount) -> Iterator[HealthFinding]:
     from cryptography import x509
 
-    for name in mount.list_keys("issuers"):
-        crl_pem = str(mount.read(f"issuer/{name}/crl").get("crl", ""))
+    for name, data in mount.read_each("issuers", "issuer/{}/crl"):
+        crl_pem = str(data.get("crl", ""))
         if crl_pem:
             crl = x509.load_pem_x509_crl(crl_pem.encode())
             expiry = crl.next_update_utc or mount.now
@@ -107,8 +114,7 @@ def _check_crl_validity(mount: PKIMount) -> Iterator[HealthFinding]:
 
 def _check_roles(mount: PKIMount) -> Iterator[HealthFinding]:
     is_enabled = mount.config.is_enabled
-    for name in mount.list_keys("roles"):
-        role = mount.read(f"roles/{name}")
+    for name, role in mount.read_each("roles", "roles/{}"):
         path = f"/{mount.path}/roles/{name}"
         has_wildcards = role.get("allow_glob_domains") and role.get("allow_wildcard_certificates")
         if role.get("allow_any_name") and is_enabled("role_allows"):

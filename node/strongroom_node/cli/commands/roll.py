@@ -6,7 +6,7 @@ from typing import Final
 
 from strongroom_client.common.durations import SECOND
 from strongroom_node.cli.command import UNLIMITED, Command
-from strongroom_node.cli.commands.signals import handle_first_signal
+from strongroom_node.cli.commands.signals import handle_first_signal, interrupt_command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
@@ -103,7 +103,7 @@ def _split_names(context: Context, flag: str) -> list[str]:
 
 def _restart_nodes(context: Context, runner: RollRunner, skipped: Sequence[str]) -> int:
     try:
-        with handle_first_signal(_interrupt):
+        with handle_first_signal(interrupt_command):
             runner.run()
     except RollFailed as error:
         raise RollFailed(f"{error}\n{_explain_continuation(context, runner.roll, skipped)}") from error
@@ -112,10 +112,6 @@ def _restart_nodes(context: Context, runner: RollRunner, skipped: Sequence[str])
         raise
     context.streams.print_line(f"Success! Restarted {', '.join(runner.roll.completed)}.")
     return OK
-
-
-def _interrupt() -> None:
-    raise KeyboardInterrupt
 
 
 def _print_plan(context: Context, members: Members, commands: Mapping[str, Sequence[str]]) -> None:

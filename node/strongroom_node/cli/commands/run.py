@@ -94,7 +94,8 @@ def _run_program(context: Context) -> int:
     mounts = [reader.find_mount(source) for source in sources]
     needs_renewals = has_broker or flags.get_bool("pass-token") or not all(mount.is_kv for mount in mounts)
     if not needs_renewals and not flags.get_bool("watch") and not is_windows:
-        layers = [builder.convert(source, reader.read(source).secrets) for source in sources]
+        readings = reader.read_kv(sources)
+        layers = [builder.convert(source, reading.secrets) for source, reading in zip(sources, readings, strict=True)]
         program.replace_process(builder.build(layers))
     context.client_cache.stop_reusing_connections()  # repeating the read of a dynamic secret would create another
     from strongroom_client.session import Session

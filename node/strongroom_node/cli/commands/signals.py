@@ -30,3 +30,8 @@ def handle_first_signal(interrupt: Callable[[], None]) -> Iterator[None]:
     finally:
         for signal_number, handler in previous_handlers.items():
             signal.signal(signal_number, handler)
+
+
+def interrupt_command() -> None:
+    """End the command as Ctrl-C does."""
+    raise KeyboardInterrupt

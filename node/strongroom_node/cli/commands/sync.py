@@ -1,10 +1,12 @@
 """`sync add`, `remove`, `status`, `pause` and `resume`."""
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
 from strongroom_client.request import clean_path
-from strongroom_client.response import Body
+from strongroom_client.response import Body, Response
+from strongroom_node.cli.bulk import Call, open_job
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.kv_path import MOUNT, resolve_kv_path
 from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
@@ -23,14 +25,22 @@ from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.progress import ProgressLine
 
 
-def _resolve_secret(context: Context, argument: str) -> dict[str, str]:
-    """Return the request fields that identify a secret. With `-mount`, this also works for a disabled mount."""
-    if argument.endswith("/"):
-        raise UsageFailed(f"{argument} is a folder; specify each secret individually")
-    if mount := clean_path(context.flags.get_string("mount")):
-        return {"mount": mount, "secret_name": clean_path(argument)}
-    path = resolve_kv_path(context._replace(arguments=[argument]))
-    return {"mount": path.mount, "secret_name": path.key}
+def _resolve_secrets(context: Context, arguments: Sequence[str]) -> list[dict[str, str]]:
+    """Return the request fields that identify each secret. With `-mount`, this also works for a disabled mount."""
+    secrets = []
+    mounts: list[str] = []
+    for argument in arguments:
+        if argument.endswith("/"):
+            raise UsageFailed(f"{argument} is a folder; specify each secret individually")
+        path = clean_path(argument)
+        if mount := clean_path(context.flags.get_string("mount")):
+            secrets.append({"mount": mount, "secret_name": path})
+            continue
+        if not (mount := next((known for known in mounts if path.startswith(f"{known}/")), "")):
+            mount = resolve_kv_path(context._replace(arguments=[argument])).mount
+            mounts.append(mount)
+        secrets.append({"mount": mount, "secret_name": path[len(mount) :].strip("/")})
+    return secrets
 
 
 def _format_secret(secret: Body) -> str:
@@ -68,7 +78,7 @@ def _print_sync_statuses(context: Context, entries: list[Body]) -> int:
 
 def _change_associations(context: Context, action: str) -> int:
     destination = parse_destination(context.arguments[0])
-    secrets = [_resolve_secret(context, argument) for argument in context.arguments[1:]]
+    secrets = _resolve_secrets(context, context.arguments[1:])
     if action == "remove":
         confirm_plan(
             context,
@@ -77,26 +87,16 @@ def _change_associations(context: Context, action: str) -> int:
     entries: list[Body] = []
     warnings: list[str] = []
     failures: list[CommandFailed] = []
-    with ProgressLine(context.streams.stderr) as progress:
-        for count, secret in enumerate(secrets):
-            progress.show_count("Syncing" if action == "set" else "Removing", count, "secrets", len(secrets))
-            name = _format_secret(secret)
-            path = f"{API_PATH}/{destination}/associations/{action}"
-            try:
-                response = context.call(
-                    f"Error {'adding' if action == 'set' else 'removing'} {name}", "PUT", path, secret
-                )
-            except CommandFailed as error:
-                failures.append(error)
-                if error.status not in {400, 403}:  # the other secrets would fail too
-                    break
-                continue
-            associations = list(response.data()["associated_secrets"].values())
-            if not associations:
-                failures.append(CommandFailed(f"{name} is not synced to {destination}"))
-            entries += [entry | {"destination": destination} for entry in associations]
-            if (envelope := response.envelope()) is not None and not any(map(is_failed, associations)):
-                warnings += envelope.warnings or ()
+    for secret, result in _send_changes(context, destination, action, secrets):
+        if isinstance(result, CommandFailed):
+            failures.append(result)
+            continue
+        associations = list(result.data()["associated_secrets"].values())
+        if not associations:
+            failures.append(CommandFailed(f"{_format_secret(secret)} is not synced to {destination}"))
+        entries += [entry | {"destination": destination} for entry in associations]
+        if (envelope := result.envelope()) is not None and not any(map(is_failed, associations)):
+            warnings += envelope.warnings or ()
     print_warnings(context, list(dict.fromkeys(warnings)))
     code = _print_sync_statuses(context, entries) if entries else OK
     for failure in failures[:-1]:
@@ -106,10 +106,32 @@ def _change_associations(context: Context, action: str) -> int:
     return code
 
 
+def _send_changes(
+    context: Context, destination: str, action: str, secrets: Sequence[Body]
+) -> list[tuple[Body, Response | CommandFailed]]:
+    """Return each secret with its result, in order. Stop after a failure that the other secrets would have too."""
+    path = f"{API_PATH}/{destination}/associations/{action}"
+    verb = "adding" if action == "set" else "removing"
+    results: list[tuple[Body, Response | CommandFailed]] = []
+    with open_job(context) as bulk:
+        for group in bulk.split(secrets, "Syncing" if action == "set" else "Removing", "secrets"):
+            calls = [Call(f"Error {verb} {_format_secret(secret)}", "PUT", path, secret) for secret in group]
+            group_results = {}
+            is_stopped = False
+            for index, result in bulk.try_group(calls):
+                group_results[index] = result
+                if is_stopped := isinstance(result, CommandFailed) and result.status not in {400, 403}:
+                    break
+            results += [(group[index], group_results[index]) for index in sorted(group_results)]
+            if is_stopped:
+                break
+    return results
+
+
 def _show_status(context: Context) -> int:
     selected_destinations = [parse_destination(argument) for argument in context.arguments]
     if argument := context.flags.get_string("secret"):
-        secret = _resolve_secret(context, argument)
+        [secret] = _resolve_secrets(context, [argument])
         error_prefix = f"Error reading the status of {_format_secret(secret)}"
         data = context.call(error_prefix, "GET", "sys/sync/associations/destinations", query={**secret}).data()
         statuses = data["associated_destinations"]

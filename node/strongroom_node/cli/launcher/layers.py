@@ -52,7 +52,10 @@ class Layer:
     async def load(self) -> None:
         """Read the source. Raises CommandFailed, and then keeps the previous variables."""
         self._read_task = asyncio.create_task(self._read())
-        reading = await asyncio.shield(self._read_task)  # after a cancellation, `close` needs the lease
+        await self.accept(await asyncio.shield(self._read_task))  # after a cancellation, `close` needs the lease
+
+    async def accept(self, reading: Reading) -> None:
+        """Use a reading of the source. Raises CommandFailed, and then keeps the previous variables."""
         try:
             self.variables = self._services.builder.convert(self._source, reading.secrets)
         except CommandFailed:

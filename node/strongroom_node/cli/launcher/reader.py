@@ -1,10 +1,12 @@
 """Read the secrets of each source with the blocking client, whose start costs far less than the async client's."""
 
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from strongroom_client.errors import ClientError
 from strongroom_client.response import Response, ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.bulk import BulkClient, Call
+from strongroom_node.cli.context import translate_errors
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.launcher.variables import Source
@@ -69,44 +71,68 @@ class SourceReader:
     def read(self, source: Source) -> Reading:
         """Read a source. The caller must revoke the lease of the result, if it has one."""
         mount = self.find_mount(source)
+        if mount.is_kv:
+            return self.read_kv([source])[0]
         if source.path.endswith("/"):
-            return self._read_folder(mount, source.path)
-        reading = self._read_secret(mount, source.path)
-        if not reading.secrets:
-            hint = f". For a folder, add a slash: {source.path}/" if mount.is_kv else ""
-            raise CommandFailed(f"No value found at {source.path}{hint}")
-        return reading
+            raise UsageFailed(f"{source.path} ends in a slash, but only a KV engine has folders")
+        return _require_value(mount, source.path, self._get(source.path, source.path))
 
-    def _read_secret(self, mount: SourceMount, path: str) -> Reading:
-        api_path = mount.build_api_path(path, "data")
-        response = self._get(path, api_path)
-        envelope = None if response.status == 404 else response.envelope()
-        if envelope is None or envelope.data is None:
-            return Reading({}, [api_path])
-        values = dict((envelope.data.get("data") or {}) if mount.is_versioned else envelope.data)
-        if not mount.is_kv and "last_vault_rotation" in values:
-            values.pop("ttl", None)  # a static role's countdown, which would look like a change at each read
-        return Reading({path: values}, [api_path], envelope if envelope.lease_id else None)
+    def read_kv(self, sources: Sequence[Source]) -> list[Reading]:
+        """Read sources in KV engines, several secrets at a time."""
+        mounts = {source.path: self.find_mount(source) for source in sources}
+        paths = [path for path in mounts if not path.endswith("/")]
+        with BulkClient(self._client) as bulk:
+            readings = {path: _read_folder(bulk, mount, path) for path, mount in mounts.items() if path.endswith("/")}
+            responses = bulk.read_all([_build_read(mounts[path], path) for path in paths], "secrets")
+            for path, response in zip(paths, responses, strict=True):
+                readings[path] = _require_value(mounts[path], path, response)
+        return [readings[source.path] for source in sources]
 
-    def _read_folder(self, mount: SourceMount, folder: str) -> Reading:
-        if not mount.is_kv:
-            raise UsageFailed(f"{folder} ends in a slash, but only a KV engine has folders")
-        result = Reading({}, [])
+    def _get(self, path: str, api_path: str) -> Response:
+        with translate_errors(_format_error_prefix(path)):
+            return self._client.call("GET", api_path, is_wrapped=False, not_found_ok=True)
 
-        def list_entries(prefix: str) -> Response:
-            result.api_paths.append(mount.build_api_path(folder + prefix, "metadata"))
-            return self._get(folder + prefix, result.api_paths[-1], {"list": "true"})
 
-        for name in walk_folder(folder, list_entries, FOLDER_ENTRIES_MAX):
-            reading = self._read_secret(mount, folder + name)  # empty for a deleted secret, which is still listed
-            result.secrets.update(reading.secrets)
-            result.api_paths.extend(reading.api_paths)
-        if not result.secrets:
-            raise CommandFailed(f"No secret found below {folder}")
-        return result
+def _format_error_prefix(path: str) -> str:
+    return f"Error reading {escape_controls(path)}"
 
-    def _get(self, path: str, api_path: str, query: dict[str, str] | None = None) -> Response:
-        try:
-            return self._client.call("GET", api_path, query=query, is_wrapped=False, not_found_ok=True)
-        except ClientError as error:
-            raise CommandFailed(f"Error reading {escape_controls(path)}: {error}") from error
+
+def _build_read(mount: SourceMount, path: str) -> Call:
+    return Call(_format_error_prefix(path), "GET", mount.build_api_path(path, "data"), not_found_ok=True)
+
+
+def _require_value(mount: SourceMount, path: str, response: Response) -> Reading:
+    reading = _parse_secret(mount, path, response)
+    if not reading.secrets:
+        hint = f". For a folder, add a slash: {path}/" if mount.is_kv else ""
+        raise CommandFailed(f"No value found at {path}{hint}")
+    return reading
+
+
+def _parse_secret(mount: SourceMount, path: str, response: Response) -> Reading:
+    api_path = mount.build_api_path(path, "data")
+    envelope = None if response.status == 404 else response.envelope()
+    if envelope is None or envelope.data is None:
+        return Reading({}, [api_path])
+    values = dict((envelope.data.get("data") or {}) if mount.is_versioned else envelope.data)
+    if not mount.is_kv and "last_vault_rotation" in values:
+        values.pop("ttl", None)  # a static role's countdown, which would look like a change at each read
+    return Reading({path: values}, [api_path], envelope if envelope.lease_id else None)
+
+
+def _read_folder(bulk: BulkClient, mount: SourceMount, folder: str) -> Reading:
+    def build_listing(prefix: str) -> Call:
+        api_path = mount.build_api_path(folder + prefix, "metadata")
+        return Call(_format_error_prefix(folder + prefix), "GET", api_path, query={"list": "true"}, not_found_ok=True)
+
+    names, prefixes = walk_folder(bulk, folder, build_listing, FOLDER_ENTRIES_MAX)
+    result = Reading({}, [build_listing(prefix).path for prefix in prefixes])
+    paths = [folder + name for name in names]
+    responses = bulk.read_all([_build_read(mount, path) for path in paths], "secrets")
+    for path, response in zip(paths, responses, strict=True):
+        reading = _parse_secret(mount, path, response)  # empty for a deleted secret, which is still listed
+        result.secrets.update(reading.secrets)
+        result.api_paths.extend(reading.api_paths)
+    if not result.secrets:
+        raise CommandFailed(f"No secret found below {folder}")
+    return result

@@ -126,8 +126,9 @@ class _Supervisor:
     async def _load(self, layers: Sequence[Layer]) -> None:
         """Read the KV sources first, so that a mistake in them creates no credentials."""
         is_kv = [self._launch.reader.find_mount(source).is_kv for source in self._launch.sources]
-        for layer in compress(layers, is_kv):
-            await layer.load()
+        readings = await asyncio.to_thread(self._launch.reader.read_kv, list(compress(self._launch.sources, is_kv)))
+        for layer, reading in zip(compress(layers, is_kv), readings, strict=True):
+            await layer.accept(reading)
         for serve_broker in self._launch.brokers:
             broker = serve_broker(self._session, self._warn)
             self._broker_variables |= await self._broker_cleanup.enter_async_context(broker)
