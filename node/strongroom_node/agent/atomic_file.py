@@ -19,6 +19,7 @@ DIRECTORY_MODE: Final = 0o755
 NEW_FILE_MODE: Final = 0o600
 _NAME_BYTES_MAX: Final = 200
 """A file name is truncated to this length in its temporary file's name, so that the suffix fits in 255 bytes."""
+_TEMPORARY_NAME: Final = re.compile(r"(\..*\.)[0-9a-f]{16}\.tmp", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,14 +84,32 @@ def read_regular_file(path: Path) -> tuple[bytes, os.stat_result]:
         os.close(descriptor)
 
 
-def remove_temporary_files(path: Path) -> None:
-    """Delete the temporary files of `path` and its backup that a killed agent left. They may hold secrets."""
-    prefixes = "|".join(re.escape(_build_temporary_prefix(target)) for target in (path, _get_backup_path(path)))
-    pattern = re.compile(rf"(?:{prefixes})[0-9a-f]{{16}}\.tmp")
-    with suppress(OSError):  # the write that follows reports a missing or unwritable directory
-        for entry in path.parent.iterdir():
-            if pattern.fullmatch(entry.name):
-                entry.unlink(missing_ok=True)
+class StaleTemporaryFiles:
+    """The temporary files that a killed agent left. They may hold secrets.
+
+    Each directory is listed only once, because it may hold thousands of destinations.
+    """
+
+    def __init__(self) -> None:
+        self._names_by_directory: dict[Path, dict[str, list[str]]] = {}
+
+    def remove(self, path: Path) -> None:
+        """Delete the temporary files of `path` and its backup."""
+        with suppress(OSError):  # the write that follows reports a missing or unwritable directory
+            if path.parent not in self._names_by_directory:
+                self._names_by_directory[path.parent] = _list_temporary_names(path.parent)
+            for target in (path, _get_backup_path(path)):
+                for name in self._names_by_directory[path.parent].get(_build_temporary_prefix(target), ()):
+                    (path.parent / name).unlink(missing_ok=True)
+
+
+def _list_temporary_names(directory: Path) -> dict[str, list[str]]:
+    """Return the names of a directory's temporary files, by their prefix."""
+    names: dict[str, list[str]] = {}
+    for entry in directory.iterdir():
+        if match := _TEMPORARY_NAME.fullmatch(entry.name):
+            names.setdefault(match[1], []).append(entry.name)
+    return names
 
 
 def resolve_owner(user: str, group: str) -> tuple[int, int]:

@@ -2,7 +2,7 @@
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final
@@ -62,24 +62,32 @@ class DependencyStore:
         self._fetcher = fetcher or Fetcher(runtime, session)
         self._watcher = Watcher(session, enabled=runtime.config.template_config.watch, on_error=_log_retry)
         self._entries: dict[Dependency, _Entry] = {}
+        self._new_entries: dict[Dependency, _Entry] = {}
+        """The entries that have no task yet."""
         self._has_new_entries = asyncio.Event()
         self._on_change: Callable[[Dependency], None] = lambda _: None
-        self._on_failure_change: Callable[[], None] = lambda: None
+        self._on_failure_change: Callable[[Dependency], None] = lambda _: None
         auth.renewer.subscribe(self._handle_login)
 
-    def subscribe(self, on_change: Callable[[Dependency], None], on_failure_change: Callable[[], None]) -> None:
+    def subscribe(
+        self, on_change: Callable[[Dependency], None], on_failure_change: Callable[[Dependency], None]
+    ) -> None:
         """Set the callbacks for a new value, and for a dependency that starts or stops failing."""
         self._on_change, self._on_failure_change = on_change, on_failure_change
 
-    def retain(self, dependencies: set[Dependency]) -> None:
-        """Keep exactly these dependencies fresh. A dropped dependency's lease is left to expire."""
-        for dependency in self._entries.keys() - dependencies:
+    def retain(self, dependency: Dependency) -> None:
+        """Keep a dependency fresh until it is released."""
+        if dependency not in self._entries:
+            self._entries[dependency] = self._new_entries[dependency] = _Entry(dependency)
+            self._has_new_entries.set()
+
+    def release(self, dependencies: Iterable[Dependency]) -> None:
+        """Drop retained dependencies. Their leases are left to expire."""
+        for dependency in dependencies:
             self.values.pop(dependency, None)
+            self._new_entries.pop(dependency, None)
             if (task := self._entries.pop(dependency).task) is not None:
                 task.cancel()
-        for dependency in dependencies - self._entries.keys():
-            self._entries[dependency] = _Entry(dependency)
-            self._has_new_entries.set()
 
     def refresh(self, dependency: Dependency) -> None:
         """Refetch a dependency now, unless its value has a lease."""
@@ -102,8 +110,9 @@ class DependencyStore:
             while True:
                 await self._has_new_entries.wait()
                 self._has_new_entries.clear()
-                for entry in self._entries.values():
-                    entry.task = entry.task or tasks.create_task(self._keep_fresh(entry))
+                for entry in self._new_entries.values():
+                    entry.task = tasks.create_task(self._keep_fresh(entry))
+                self._new_entries.clear()
 
     def _handle_login(self) -> None:
         """Refetch, after a new login, the dependencies that failed or whose values expire with the old token."""
@@ -153,7 +162,7 @@ class DependencyStore:
         if entry.failures:
             _log.info("secret fetch recovered", secret=str(entry.dependency))
             entry.failures, entry.error = 0, ""
-            self._on_failure_change()
+            self._on_failure_change(entry.dependency)
         if previous is None or not fetch_result.has_same_value(previous):
             _log.debug("secret changed", secret=str(entry.dependency))
             self.values[entry.dependency] = fetch_result.value
@@ -202,7 +211,7 @@ class DependencyStore:
             expired_at = datetime.fromtimestamp(self._clock.time() - overdue_seconds, UTC).isoformat(timespec="seconds")
             _log.error("the rendered secret has expired", secret=str(dependency), expired_at=expired_at)
             entry.expires_at = math.inf
-        self._on_failure_change()
+        self._on_failure_change(dependency)
         return compute_backoff_delay(entry.failures, error, self._clock.random())
 
 

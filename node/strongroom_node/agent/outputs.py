@@ -11,8 +11,8 @@ import structlog
 from strongroom_node.agent.atomic_file import (
     NEW_FILE_MODE,
     FileOptions,
+    StaleTemporaryFiles,
     read_regular_file,
-    remove_temporary_files,
     replace_file,
 )
 from strongroom_node.agent.config.schema import TemplateConfig
@@ -23,12 +23,17 @@ _log: Final = structlog.get_logger("agent.template")
 
 
 def write_outputs(
-    config: TemplateConfig, result: Result, default_perms: int = 0, *, is_first_write: bool, is_rewrite: bool
+    config: TemplateConfig,
+    result: Result,
+    default_perms: int = 0,
+    *,
+    stale_files: StaleTemporaryFiles | None,
+    is_rewrite: bool,
 ) -> bool:
     """Write a complete result, and return whether any file changed. This blocks. Raises OSError.
 
     The destination comes last, so that a program that watches it finds the other files in place.
-    `is_first_write` means that this process has not written the template yet, so stale temporary files are removed.
+    Pass `stale_files` if this process has not written the template yet, so that its temporary files are removed.
     `is_rewrite` means that this result was written before, and is written again only to restore modified files.
     """
     files = [
@@ -49,24 +54,24 @@ def write_outputs(
         )
         files.append((Path(config.destination), result.output, options))
         if result.certificates:
-            _write_certificate_record(config, result, is_first_write=is_first_write, is_rewrite=is_rewrite)
+            _write_certificate_record(config, result, stale_files, is_rewrite=is_rewrite)
     is_changed = False
     for path, contents, options in files:
-        if is_first_write:
-            remove_temporary_files(path)
+        if stale_files is not None:
+            stale_files.remove(path)
         is_changed |= replace_file(path, contents, options)
     return is_changed
 
 
 def _write_certificate_record(
-    config: TemplateConfig, result: Result, *, is_first_write: bool, is_rewrite: bool
+    config: TemplateConfig, result: Result, stale_files: StaleTemporaryFiles | None, *, is_rewrite: bool
 ) -> None:
     """Write the metadata file that maps `pkiCert` certificates to their requests, for reuse after a restart."""
     from strongroom_node.agent import certificate_record  # noqa: PLC0415  -- loads cryptography
 
     path = certificate_record.build_record_path(config.destination)
-    if is_first_write:
-        remove_temporary_files(path)
+    if stale_files is not None:
+        stale_files.remove(path)
     options = FileOptions(mode=0o600, user=str(os.geteuid()), create_directories=config.create_dest_dirs)
     try:
         if record := certificate_record.encode_record(config.destination, result):

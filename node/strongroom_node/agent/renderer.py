@@ -1,21 +1,22 @@
 """The render loop: evaluate templates whose dependencies changed, debounce, then deliver the output."""
 
 import asyncio
+import math
 import os
 import secrets
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
 from typing import Final, cast
 
 import structlog
 
 from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_node.agent.atomic_file import StaleTemporaryFiles
 from strongroom_node.agent.commands import CommandRunner
 from strongroom_node.agent.dependencies import DependencyStore
 from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.outputs import write_outputs
 from strongroom_node.agent.runtime import Runtime
-from strongroom_node.agent.schedule import DEFAULT_WAIT, Burst, extend_burst
+from strongroom_node.agent.schedule import RenderSchedule, TemplateJob
 from strongroom_node.agent.template import (
     Dependency,
     EvaluationInputs,
@@ -27,35 +28,12 @@ from strongroom_node.agent.template import (
 from strongroom_node.agent.template_source import LoadedTemplate, describe_template_error
 
 DISCOVERY_ROUNDS_MAX: Final = 16
-"""The limit on consecutive evaluations that find new dependencies.
+"""The limit on a chain of dependencies, each of which is found only with the value of the previous one.
 
 Without it, a template that reads a path containing the current time would be evaluated forever.
 """
 
 _log = structlog.get_logger("agent.template")
-
-
-@dataclass(slots=True, eq=False)
-class _TemplateJob:
-    """The state of one template."""
-
-    loaded_template: LoadedTemplate
-    needs_evaluation: bool = True
-    dependencies: frozenset[Dependency] = frozenset()
-    discovery_rounds: int = 0
-    result: Result | None = field(default=None, repr=False)
-    """The latest evaluation, if it was complete."""
-    delivered: Result | None = field(default=None, repr=False)
-    burst: Burst | None = None
-    """The series of changes that is being debounced before `result` is written, or None if there is none."""
-    rewrite_at: float = 0.0
-    """When to rewrite an unchanged `result`: to retry a failed write, or to restore a file that was modified."""
-    write_failures: int = 0
-    error: str = ""
-
-    @property
-    def name(self) -> str:
-        return self.loaded_template.config.name
 
 
 class Renderer:
@@ -75,61 +53,107 @@ class Renderer:
         self._commands = commands
         self._environ = environ
         self._on_env_rendered = on_env_rendered
-        self._jobs: list[_TemplateJob] = []
+        self._jobs: dict[str, TemplateJob] = {}
+        self._undelivered_jobs: set[TemplateJob] = set()
+        self._jobs_by_dependency: dict[Dependency, set[TemplateJob]] = {}
+        self._released: set[Dependency] = set()
+        """The dependencies that a template has stopped using. One of the next evaluations may take them over."""
+        self._schedule = RenderSchedule(ignores_wait=runtime.config.exit_after_auth)
+        self._stale_files = StaleTemporaryFiles()
         self._wake = asyncio.Event()
+        self._wake_at = math.inf
         self.all_templates_delivered = asyncio.Event()
         """Set once the output of every template has been delivered to its destination."""
-        store.subscribe(self._handle_change, self._wake.set)
+        store.subscribe(self._handle_change, self._handle_failure_change)
 
     def set_templates(self, templates: Iterable[LoadedTemplate]) -> None:
         """Replace the templates. A template with an unchanged destination keeps the leases that it still uses."""
-        previous = {job.name: job for job in self._jobs}
-        self._jobs = []
-        for loaded_template in templates:
-            job = previous.pop(loaded_template.config.name, None) or _TemplateJob(loaded_template)
-            job.needs_evaluation |= job.loaded_template != loaded_template
-            job.loaded_template, job.rewrite_at, job.discovery_rounds = loaded_template, 0.0, 0
-            self._jobs.append(job)
-        for name in previous:
-            self._runtime.metrics.remove_gauge("template.stale", template=name)
+        previous_jobs = self._jobs
+        self._jobs = {}
+        for position, loaded_template in enumerate(templates):
+            job = previous_jobs.pop(loaded_template.config.name, None)
+            if job is None or job.loaded_template != loaded_template:
+                job = job or TemplateJob(loaded_template)
+                self._schedule.request_evaluation(job, self._runtime.clock.monotonic())
+            job.loaded_template = loaded_template
+            job.position = position
+            job.rewrite_at = 0.0
+            job.discovery_round = 0
+            self._jobs[job.name] = job
+            self._schedule.schedule_delivery(job)
+        for job in previous_jobs.values():
+            job.result = None  # a delivery in flight must not schedule the next one
+            self._schedule.remove(job)
+            self._set_dependencies(job, frozenset())
+            self._runtime.metrics.remove_gauge("template.stale", template=job.name)
+        self._undelivered_jobs = {job for job in self._jobs.values() if job.delivered is None}
+        self._stale_files = StaleTemporaryFiles()
         self._wake.set()
 
     async def run(self) -> None:
         """Render until cancelled. Raises AgentFailed under `exit_on_retry_failure` or `exit_after_auth`."""
         while True:
-            self._wake.clear()
-            for job in self._jobs:
-                if job.needs_evaluation:
-                    self._evaluate(job)
-            self._store.retain({dependency for job in self._jobs for dependency in job.dependencies})
             now = self._runtime.clock.monotonic()
-            await self._deliver([job for job, deadline in self._list_deadlines() if deadline <= now])
-            self._publish_state()
-            deadlines = [deadline for _, deadline in self._list_deadlines()]
-            await self._runtime.wait_until(self._wake, min(deadlines, default=None))
+            self._evaluate_all(self._schedule.pop_due_evaluations(now))
+            due_jobs = self._schedule.pop_due_deliveries(now)
+            self._evaluate_all([job for job in due_jobs if job.unevaluated_changes is not None])
+            self._store.release(self._released.difference(self._jobs_by_dependency))
+            self._released.clear()
+            self._wake.clear()
+            await self._deliver([job for job in due_jobs if job.result is not None])
+            if not self._undelivered_jobs:
+                self.all_templates_delivered.set()
+            self._wake_at = self._schedule.next_deadline
+            await self._runtime.wait_until(self._wake, self._wake_at)
 
     def _handle_change(self, dependency: Dependency) -> None:
-        for job in self._jobs:
-            if dependency not in job.dependencies:
-                continue
-            job.needs_evaluation = True
+        for job in self._jobs_by_dependency.get(dependency, ()):
+            self._schedule.record_change(job, dependency, self._runtime.clock.monotonic())
             if job.result is not None and not isinstance(dependency, PluginOutput):
-                for other_dependency in job.dependencies:
-                    if isinstance(other_dependency, PluginOutput):
-                        self._store.refresh(other_dependency)
-        self._wake.set()
+                for plugin in job.plugins:
+                    self._store.refresh(plugin)
+        if self._schedule.next_deadline < self._wake_at:
+            self._wake.set()
 
-    def _evaluate(self, job: _TemplateJob) -> None:
-        job.needs_evaluation, job.result = False, None
+    def _handle_failure_change(self, dependency: Dependency) -> None:
+        for job in self._jobs_by_dependency.get(dependency, ()):
+            if self._store.is_failing(dependency):
+                job.failing.add(dependency)
+            else:
+                job.failing.discard(dependency)
+            self._publish_staleness(job)
+
+    def _set_dependencies(self, job: TemplateJob, dependencies: frozenset[Dependency]) -> None:
+        for dependency in job.dependencies - dependencies:
+            self._jobs_by_dependency[dependency].remove(job)
+            if not self._jobs_by_dependency[dependency]:
+                del self._jobs_by_dependency[dependency]
+                self._released.add(dependency)
+        for dependency in dependencies - job.dependencies:
+            self._jobs_by_dependency.setdefault(dependency, set()).add(job)
+            self._store.retain(dependency)
+        job.dependencies = dependencies
+        job.plugins = tuple(dependency for dependency in dependencies if isinstance(dependency, PluginOutput))
+        job.failing = set(filter(self._store.is_failing, dependencies))
+
+    def _evaluate_all(self, jobs: list[TemplateJob]) -> None:
+        for job in jobs:
+            self._evaluate(job)
+            self._schedule.record_evaluation(job, self._runtime.clock.monotonic())
+            self._publish_staleness(job)
+
+    def _evaluate(self, job: TemplateJob) -> None:
+        rounds = job.missing
+        job.missing = {}
+        job.result = None
         inputs = EvaluationInputs(self._environ, self._runtime.clock.time(), secrets.randbelow)
         try:
             result = job.loaded_template.template.evaluate(self._store.values, inputs)
         except TemplateError as error:
             # The old output stays in use, so its leases must stay valid.
-            job.dependencies = frozenset(cast("tuple[Dependency, ...]", error.dependencies)).union(
-                job.delivered.used if job.delivered else ()
-            )
-            job.discovery_rounds = 0
+            dependencies = frozenset(cast("tuple[Dependency, ...]", error.dependencies))
+            self._set_dependencies(job, dependencies.union(job.delivered.used if job.delivered else ()))
+            job.discovery_round = 0
             reason = describe_template_error(job.loaded_template.config, error)
             if isinstance(error, MissingValueError):
                 self._record_missing_value(job, reason)
@@ -144,71 +168,55 @@ class Renderer:
             )
             self._store.discard(certificate)
         if result.missing:
-            job.discovery_rounds += not job.dependencies.issuperset(result.missing)
-            if job.discovery_rounds > DISCOVERY_ROUNDS_MAX:
+            job.discovery_round += not job.dependencies.issuperset(result.missing)
+            if job.discovery_round > DISCOVERY_ROUNDS_MAX:
                 self._record_failure(
                     job, f"the template still has unresolved dependencies after {DISCOVERY_ROUNDS_MAX} evaluations"
                 )
             else:
-                job.dependencies = job.dependencies.union(result.used)
+                self._set_dependencies(job, job.dependencies.union(result.used))
+                job.missing = {dependency: rounds.get(dependency, job.discovery_round) for dependency in result.missing}
             return
-        job.dependencies, job.discovery_rounds = frozenset(result.used), 0
+        self._set_dependencies(job, frozenset(result.used))
+        job.discovery_round = 0
         if job.loaded_template.config.variable and b"\0" in result.output:
             self._record_failure(job, "an environment variable cannot contain a NUL character")
             return
         job.result = result
-        job.burst = extend_burst(job.burst, self._runtime.clock.monotonic())
 
-    def _list_deadlines(self) -> list[tuple[_TemplateJob, float]]:
-        """Return when to deliver each complete result: to write its files, or pass its variable to the child process.
-
-        Templates without `wait` share one debounce period, so that a certificate and its key are written together and
-        their command runs once.
-        """
-        ready_jobs = [job for job in self._jobs if job.result is not None and not job.needs_evaluation]
-        bursts = [job.burst for job in ready_jobs if job.burst is not None and job.loaded_template.config.wait is None]
-        shared_burst = (
-            Burst(min(burst.first_change_at for burst in bursts), max(burst.last_change_at for burst in bursts))
-            if bursts
-            else None
-        )
-        deadlines = []
-        for job in ready_jobs:
-            wait = job.loaded_template.config.wait
-            if job.burst is None:
-                deadlines.append((job, job.rewrite_at))
-            elif wait is None or self._runtime.config.exit_after_auth:
-                deadlines.append((job, (shared_burst or job.burst).compute_deadline(DEFAULT_WAIT)))
-            else:
-                deadlines.append((job, job.burst.compute_deadline(wait)))
-        return deadlines
-
-    async def _deliver(self, jobs: list[_TemplateJob]) -> None:
-        changed_jobs = [job for job in jobs if await self._write(job)]
+    async def _deliver(self, jobs: list[TemplateJob]) -> None:
+        for job in jobs:
+            self._schedule.start_delivery(job)
+        changed_jobs = []
+        for job in jobs:
+            if await self._write(job):
+                changed_jobs.append(job)
+            self._schedule.schedule_delivery(job)
+            self._publish_staleness(job)
         for job in changed_jobs:
             self._runtime.metrics.increment("template.rendered")
             _log.info("template rendered", template=job.name)
             if job.loaded_template.config.command is not None:
                 self._commands.submit(job.loaded_template.config.command, job.name)
-        outputs = {job.name: job.delivered.output for job in self._jobs if job.delivered is not None}
-        if jobs and self._on_env_rendered is not None and len(outputs) == len(self._jobs):
-            self._on_env_rendered({name: os.fsdecode(output) for name, output in outputs.items()})
+        if jobs and self._on_env_rendered is not None and not self._undelivered_jobs:
+            self._on_env_rendered(
+                {name: os.fsdecode(job.delivered.output) for name, job in self._jobs.items() if job.delivered}
+            )
 
-    def _warn_about_output(self, job: _TemplateJob, result: Result) -> None:
+    def _warn_about_output(self, job: TemplateJob, result: Result) -> None:
         for certificate in result.key_only_certificates:
-            if not any(certificate in other.dependencies for other in self._jobs if other is not job):
+            if all(other is job for other in self._jobs_by_dependency.get(certificate, ())):
                 _log.warning(
                     "the private key from pkiCert matches no certificate of another template; "
                     "call pkiCert once, and write the second file with writeToFile",
                     template=job.name,
                 )
 
-    async def _write(self, job: _TemplateJob) -> bool:
+    async def _write(self, job: TemplateJob) -> bool:
         """Write a job's files, and return whether its output changed."""
         result, previous, config, runtime = job.result, job.delivered, job.loaded_template.config, self._runtime
         if result is None:
             return False
-        job.burst = None
         try:
             # Write in a thread, because a slow disk must not delay the renewal of the token and the leases.
             is_changed = await asyncio.to_thread(
@@ -216,7 +224,7 @@ class Renderer:
                 config,
                 result,
                 runtime.config.default_perms,
-                is_first_write=previous is None,
+                stale_files=self._stale_files if previous is None else None,
                 is_rewrite=previous is result,
             )
         except OSError as error:
@@ -232,10 +240,11 @@ class Renderer:
         if previous is None or previous.output != result.output:
             self._warn_about_output(job, result)
         job.delivered, job.error, job.write_failures = result, "", 0
+        self._undelivered_jobs.discard(job)
         job.rewrite_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
         return is_changed or (bool(config.variable) and (previous is None or previous.output != result.output))
 
-    def _record_missing_value(self, job: _TemplateJob, reason: str) -> None:
+    def _record_missing_value(self, job: TemplateJob, reason: str) -> None:
         """Record an error that Vault does not have. It must not stop an agent whose previous output is in use."""
         config = self._runtime.config
         if job.delivered is None and config.exit_after_auth and config.exec is None:
@@ -244,7 +253,7 @@ class Renderer:
         has_output = job.delivered is not None or os.path.isfile(job.loaded_template.config.destination)  # noqa: PTH113
         self._record_failure(job, reason, is_final=not has_output)
 
-    def _record_failure(self, job: _TemplateJob, reason: str, *, is_final: bool = True) -> None:
+    def _record_failure(self, job: TemplateJob, reason: str, *, is_final: bool = True) -> None:
         self._runtime.metrics.increment("template.failure")
         if (
             is_final
@@ -256,9 +265,6 @@ class Renderer:
             _log.error("template failed", template=job.name, error=reason)
         job.error = reason
 
-    def _publish_state(self) -> None:
-        for job in self._jobs:
-            is_stale = bool(job.error) or any(self._store.is_failing(dependency) for dependency in job.dependencies)
-            self._runtime.metrics.set_gauge("template.stale", int(is_stale), template=job.name)
-        if all(job.delivered is not None for job in self._jobs):
-            self.all_templates_delivered.set()
+    def _publish_staleness(self, job: TemplateJob) -> None:
+        if self._jobs.get(job.name) is job:  # a reload may remove a template during its delivery
+            self._runtime.metrics.set_gauge("template.stale", int(bool(job.error or job.failing)), template=job.name)

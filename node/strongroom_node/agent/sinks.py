@@ -11,7 +11,7 @@ from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.response import WRAP_KEYS, ResponseEnvelope, order_keys
-from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file
+from strongroom_node.agent.atomic_file import FileOptions, StaleTemporaryFiles, replace_file
 from strongroom_node.agent.auto_auth import AutoAuth, format_wrap_ttl
 from strongroom_node.agent.config.schema import SINK_FILE_MODE_DEFAULT, SinkConfig
 from strongroom_node.agent.errors import AgentFailed, describe_error
@@ -50,7 +50,7 @@ class Sink:
 
     async def run(self) -> None:
         """Write the token after each login, until cancelled."""
-        remove_temporary_files(self._path)
+        StaleTemporaryFiles().remove(self._path)
         await self._has_new_token.wait()
         failures, reason = 0, ""
         while True:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file
+from strongroom_node.agent.atomic_file import FileOptions, StaleTemporaryFiles, replace_file
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file to another user")
 
@@ -107,8 +107,20 @@ def test_only_the_temporary_files_of_the_destination_are_removed(tmp_path):
     kept = [".file.swp", ".other.0123456789abcdef.tmp", "file"]
     for name in (*kept, ".file.0123456789abcdef.tmp", ".file.bak.0123456789abcdef.tmp"):
         (tmp_path / name).touch()
-    remove_temporary_files(tmp_path / "file")
+    StaleTemporaryFiles().remove(tmp_path / "file")
     assert sorted(os.listdir(tmp_path)) == kept
+
+
+def test_directory_is_listed_once_for_all_its_destinations(tmp_path, monkeypatch):
+    listed_directories = []
+    iterdir = Path.iterdir
+    monkeypatch.setattr(Path, "iterdir", lambda path: listed_directories.append(path) or iterdir(path))
+    for name in "abc":
+        (tmp_path / f".{name}.0123456789abcdef.tmp").touch()
+    stale_files = StaleTemporaryFiles()
+    for name in "abc":
+        stale_files.remove(tmp_path / name)
+    assert (os.listdir(tmp_path), listed_directories) == ([], [tmp_path])
 
 
 @needs_root

@@ -13,7 +13,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.harness.clients.agents import Application, running_agent
 
-from strongroom_node.agent import renderer
+from strongroom_node.agent import schedule
 from strongroom_node.agent.config.schema import Wait
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("log")]
@@ -23,7 +23,7 @@ PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z ]+)-----([^-]+)-----END \1-----")
 
 @pytest.fixture(autouse=True)
 def _write_without_delay(monkeypatch):
-    monkeypatch.setattr(renderer, "DEFAULT_WAIT", Wait(0, 0))
+    monkeypatch.setattr(schedule, "DEFAULT_WAIT", Wait(0, 0))
 
 
 class Issuer:

@@ -58,7 +58,7 @@ class Agent:
         if not result or result.certificates_with_lost_key:
             result = template.evaluate({request: (await fetcher.fetch(request, "token", "")).value}, INPUTS)
         config = TemplateConfig(contents="unused", destination=str(self.destination))
-        write_outputs(config, result, is_first_write=True, is_rewrite=False)
+        write_outputs(config, result, stale_files=None, is_rewrite=False)
         return result
 
     def open(self, password="MARKED"):

@@ -14,7 +14,7 @@ from strongroom_client.errors import ClientError, RequestRejected
 from strongroom_client.request import encode_json
 from strongroom_client.response import ResponseEnvelope, parse_envelope
 from strongroom_client.session import Session
-from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file
+from strongroom_node.agent.atomic_file import FileOptions, StaleTemporaryFiles, replace_file
 from strongroom_node.agent.auto_auth import AutoAuth
 from strongroom_node.agent.config.schema import PersistConfig
 from strongroom_node.agent.errors import AgentFailed, describe_error
@@ -109,7 +109,7 @@ class PersistentCache:
             self._contents.template_leases[key] = lease
 
     def _import_file(self) -> CacheContents:
-        remove_temporary_files(self._path)
+        StaleTemporaryFiles().remove(self._path)
         try:
             with self._path.open("rb") as file:
                 contents = decrypt_contents(file.read(FILE_BYTES_MAX + 1), self._service_account_token)
