@@ -1,7 +1,10 @@
 """Detection of a path's mount, and the API paths of KV version 2."""
 
 import asyncio
+from collections.abc import Iterator
+from itertools import accumulate
 from typing import Final, NamedTuple, Protocol
+from weakref import WeakValueDictionary
 
 from strongroom_client.common.clock import Clock
 from strongroom_client.errors import RequestRejected
@@ -56,13 +59,21 @@ class Requester(Protocol):
         ...
 
 
+class _SharedLookup:
+    """One lookup for the concurrent callers whose paths have a common prefix. After a failure, the next one retries."""
+
+    def __init__(self) -> None:
+        self.lock = asyncio.Lock()
+        self.is_complete = False
+
+
 class MountCache:
     """The mounts that a client has used."""
 
     def __init__(self, session: Requester) -> None:
         self._session = session
         self._mounts: dict[str, tuple[Mount, float]] = {}
-        self._lock = asyncio.Lock()
+        self._lookups: WeakValueDictionary[str, _SharedLookup] = WeakValueDictionary()
 
     async def resolve(self, path: str) -> Mount:
         """Return the mount of a path. Raises RequestRejected if the server is unavailable.
@@ -73,15 +84,26 @@ class MountCache:
         path = path.strip("/")
         if (mount := self.get_cached(path)) is not None:
             return mount
-        async with self._lock:  # concurrent reads of one mount share one lookup
-            return self.get_cached(path) or await self._fetch(path)
+        # Paths with a common prefix may be in one mount, so they share a lookup. Those that it does not cover are
+        # grouped again by a longer prefix, and different groups do not wait for each other.
+        for prefix in _iter_prefixes(path):
+            lookup = self._lookups.setdefault(prefix, _SharedLookup())
+            async with lookup.lock:
+                if (mount := self.get_cached(path)) is not None:
+                    return mount
+                if not lookup.is_complete:
+                    mount = await self._fetch(path)
+                    lookup.is_complete = True
+                    return mount
+        return await self._fetch(path)
 
     def get_cached(self, path: str) -> Mount | None:
         """Return the mount of a path if it is cached."""
-        now, prefix = self._session.clock.monotonic(), path.strip("/") + "/"
-        for mount, expires_at in self._mounts.values():
-            if prefix.startswith(mount.path) and now < expires_at:
-                return mount
+        for prefix in _iter_prefixes(path):
+            if prefix in self._mounts:
+                mount, expires_at = self._mounts[prefix]
+                if self._session.clock.monotonic() < expires_at:
+                    return mount
         return None
 
     def invalidate(self, path: str) -> None:
@@ -105,3 +127,8 @@ class MountCache:
         mount = Mount(path[:start] + mount_path, kind, is_kv2)
         self._mounts[mount.path] = (mount, self._session.clock.monotonic() + CACHE_TTL_SECONDS)
         return mount
+
+
+def _iter_prefixes(path: str) -> Iterator[str]:
+    """Yield the paths that a mount of `path` can have, shortest first: `a/` and `a/b/` for `a/b`."""
+    return accumulate(f"{segment}/" for segment in path.strip("/").split("/"))
