@@ -6,6 +6,9 @@
 #
 # Its result has no trace of these. So a copy of the text is decoded too, in which each word starts with a marker that
 # has its position. In that copy, every scalar stays text, every key is unique, and << is an ordinary key.
+#
+# Terraform needs quadratic time to convert a tuple for toset, distinct or join. The file's words are therefore grouped
+# in maps, and its lines are joined by a template.
 
 locals {
   # A marker is a private-use character, LINE.WORD, and "q" if the word has quotes or needs none, or else "p".
@@ -27,21 +30,23 @@ locals {
   marked_plain  = replace(local.bare_text, "/(${local.word_boundary})(${local.plain_start})/", "$1${local.marker}p$2")
   marked_quoted = replace(local.marked_plain, "/(${local.word_boundary}[\"']+)([^\\s,\\[\\]{}:\"'])/", "$1${local.marker}q$2")
   marked_tagged = replace(local.marked_quoted, "/((?:${local.exempt_context})${local.marker})p/", "$${1}q")
-  marked_text = join("\n", [
+  marked_lines = [
     for line_index, line in split(local.line_break, local.marked_tagged) : join("", [
       for index, part in split(local.marker, line) :
       index == 0 ? part : format("%s%06d.%06d%s", local.marker, line_index + 1, index, part)
     ])
-  ])
+  ]
+  marked_text     = "%{for index, line in local.marked_lines}${index == 0 ? "" : "\n"}${line}%{endfor}"
   marked_document = try(yamldecode(local.marked_text), null)
 
   json_string    = "\"(?:[^\"\\\\]|\\\\.)*\""
   marked_strings = regexall("(${local.json_string})(:?)", jsonencode(local.marked_document))
   scalars = {
-    for marked in toset([for match in local.marked_strings : jsondecode(match[0])]) : marked => {
+    for marked, suffixes in { for match in local.marked_strings : jsondecode(match[0]) => match[1]... } : marked => {
       text     = replace(marked, "/${local.marker_pattern}/", "")
       line     = try(tonumber(regex(local.marker_pattern, marked)[0]), 0)
       is_plain = try(regex("^${local.marker_pattern}", marked)[1], "") == "p"
+      is_key   = contains(suffixes, ":")
     }
   }
   retyping_errors = [
@@ -59,20 +64,27 @@ locals {
   maps_7 = [for map in flatten([for parent in local.maps_6 : values(parent)]) : map if can(keys(map))]
   maps_8 = [for map in flatten([for parent in local.maps_7 : values(parent)]) : map if can(keys(map))]
   maps   = flatten([local.maps_1, local.maps_2, local.maps_3, local.maps_4, local.maps_5, local.maps_6, local.maps_7, local.maps_8])
-  unvisited_keys = setsubtract(
-    [for match in local.marked_strings : jsondecode(match[0]) if match[1] == ":"],
-    flatten([for map in local.maps : keys(map)]),
+  visits_by_key = merge(
+    { for key, scalar in local.scalars : key => [] if scalar.is_key },
+    { for key in flatten([for map in local.maps : keys(map)]) : key => true... },
   )
+  unvisited_keys = [for key, visits in local.visits_by_key : key if length(visits) == 0]
 
   # For each map, the entries that set each name, in the order of the file. A merge key sets every name below it.
+  # Terraform evaluates both results of a condition, so only `if` keeps the other keys from searching their values.
   entries_by_name = [
     for map in local.maps : {
       for entry in flatten([
         for key, value in map : [
-          for name in local.scalars[key].text != "<<" ? [local.scalars[key].text] : distinct([
-            for match in regexall("(${local.json_string})(:?)", jsonencode(value)) :
-            local.scalars[jsondecode(match[0])].text if match[1] == ":"
-          ]) : { name = name, line = local.scalars[key].line, is_merged = local.scalars[key].text == "<<" }
+          { name = local.scalars[key].text, line = local.scalars[key].line, is_merged = false },
+          [
+            for merged in [value] : [
+              for name in distinct([
+                for match in regexall("(${local.json_string})(:?)", jsonencode(merged)) :
+                local.scalars[jsondecode(match[0])].text if match[1] == ":"
+              ]) : { name = name, line = local.scalars[key].line, is_merged = true }
+            ] if local.scalars[key].text == "<<"
+          ],
         ]
       ]) : entry.name => entry... if entry.name != "<<"
     }
