@@ -114,7 +114,7 @@ def output_directory_variable(output_directory):
 @pytest.fixture(scope="session")
 def pem_variable():
     """Two CAs, a client certificate, a CSR and public keys."""
-    ca, other_ca = (SampleCA(name, now=time.time(), days=90, extensions=[_CA_USAGE]) for name in ("Shop", "Other"))
+    ca, other_ca = (SampleCA(name, now=time.time(), days=90) for name in ("Shop", "Other"))
     client, key = ca.issue("client"), ec.generate_private_key(ec.SECP256R1())
     csr = x509.CertificateSigningRequestBuilder().subject_name(subject("csr.shop.test")).sign(key, hashes.SHA256())
     rsa_ca = SampleCA("AWS", now=time.time(), key=rsa.generate_private_key(65537, 2048))
@@ -132,9 +132,6 @@ def pem_variable():
         "public_key": key.public_key().public_bytes(pem, public.SubjectPublicKeyInfo).decode(),
         "ssh_public_key": ssh_key.public_bytes(serialization.Encoding.OpenSSH, public.OpenSSH).decode(),
     }
-
-
-_CA_USAGE = (x509.KeyUsage(True, False, False, False, False, True, True, False, False), True)  # signatures, CA, CRL
 
 
 @pytest.fixture
