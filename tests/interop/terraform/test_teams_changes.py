@@ -323,6 +323,7 @@ def test_upgrade_from_the_module_of_0_8_0_only_adds_restrictions(tmp_path, offli
         shutil.copytree(MODULE, company.terraform.directory, dirs_exist_ok=True)
         assert set(company.apply(TEAMS)) == {
             ("create", "terraform_data.sso_mount[0]"),  # exists only in the state
+            ("move", "vault_auth_backend.applications"),  # loses its index in the state
             *(("replace", f'vault_policy.application["{role}"]') for role in RENAMED_POLICIES),
             ("update", 'vault_kubernetes_auth_backend_role.application["pay.checkout.dev"]'),
             ("update", 'vault_kubernetes_auth_backend_role.application["pay.checkout.prod"]'),
@@ -357,7 +358,7 @@ def test_upgrade_step_from_the_module_of_0_9_0_cuts_off_no_application(tmp_path,
         former = company.log_in_applications()
         shutil.copytree(MODULE, company.terraform.directory, dirs_exist_ok=True)
         company.terraform.run("state", "rm", "vault_policy.application")
-        assert {action for action, _ in company.apply(TEAMS)} == {"create", "update"}
+        assert {action for action, _ in company.apply(TEAMS)} == {"create", "move", "update"}
         current = company.log_in_applications()
         for token in former.values():
             assert company.node.request("POST", "auth/token/renew-self", token=token).status == 200
