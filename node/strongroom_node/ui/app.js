@@ -8,6 +8,7 @@ import { mount, redraw } from "./render.js";
 import { followLoginRedirect, formatRoute, setNamespace, translateVaultPath } from "./router.js";
 import { isSealed, session, sessionEvents, startSession } from "./session.js";
 import { restoreTheme } from "./theme.js";
+import { dismissWarnings } from "./warnings.js";
 
 followLoginRedirect();
 const vaultPath = location.pathname.match(/^\/ui\/vault\/(.*)/)?.[1];
@@ -43,6 +44,8 @@ async function switchScreen() {
 }
 
 restoreTheme();
+// The next change may be the one that corrects what the warnings say.
+addEventListener("submit", dismissWarnings, { capture: true });
 if (vaultPath?.endsWith("/oidc/callback")) {
 	switchScreen();
 } else if (vaultPath === "share" || vaultPath === "passkey") {

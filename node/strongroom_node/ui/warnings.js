@@ -31,6 +31,3 @@ export function leaveWarnings(/** @type {string} */ page) {
 		else shown.delete(text);
 	}
 }
-
-// The next change may be the one that corrects what they say.
-addEventListener("submit", dismissWarnings, { capture: true });
