@@ -143,6 +143,7 @@ class TemplateJob:
     """The values that the latest evaluation lacked and that have not arrived since, each with its discovery round."""
     discovery_round: int = 0
     """The length of the chain of values that led to the latest new dependencies."""
+    evaluated_at: float = -math.inf
     unevaluated_changes: Burst | None = None
     result: Result | None = field(default=None, repr=False)
     """The latest evaluation, if it was complete."""
@@ -196,8 +197,8 @@ class RenderSchedule:
     """The deadlines of all templates, on the monotonic clock. Call `schedule_delivery` after changing a job.
 
     An evaluation takes time in proportion to the template's dependencies, so one for each arriving value would be
-    quadratic. A change is therefore evaluated at once only if it is the first since the last delivery, or supplies the
-    last missing value. Other changes are debounced. For the same reason, no method visits unaffected templates.
+    quadratic. A change is therefore evaluated at once only if it starts a series, or supplies the last missing value.
+    Other changes are debounced. For the same reason, no method visits unaffected templates.
 
     Templates without `wait` share one debounce period, so that a certificate and its key are written together and their
     command runs once. With `ignores_wait`, all templates do.
@@ -229,7 +230,7 @@ class RenderSchedule:
 
     def record_change(self, job: TemplateJob, dependency: Dependency, now: float) -> None:
         """Schedule an evaluation, because one of the template's dependencies has a new value."""
-        is_urgent = job.result is not None and job.burst is None
+        is_urgent = job.result is not None and job.burst is None and now >= job.evaluated_at + DEFAULT_WAIT.min
         if dependency in job.missing:
             # A folder's values can arrive over many evaluations, which must not count as a longer chain.
             job.discovery_round = min(job.discovery_round, job.missing.pop(dependency))
@@ -248,6 +249,7 @@ class RenderSchedule:
         """Schedule the delivery of the job's new `result`. The evaluation itself does not extend a debounce."""
         if job.result is not None and job.unevaluated_changes is not None:
             job.burst = extend_burst(job.burst, now if job.burst is None else job.unevaluated_changes.last_change_at)
+        job.evaluated_at = now
         job.unevaluated_changes = None
         self._cancel_evaluation(job)
         self.schedule_delivery(job)

@@ -123,6 +123,13 @@ async def test_simultaneous_changes_are_evaluated_twice_and_all_written_after_on
     assert (loop.evaluations["out"], loop.writes[1:]) == (3 + 2, [("out", "b" * 20)])
 
 
+async def test_long_series_of_changes_is_evaluated_once_for_each_write(loop):
+    await render_folder(loop)
+    for number in range(27):
+        await loop.supply("s0", str(number), 0.06)
+    assert (loop.evaluations["out"], len(loop.writes)) == (3 + 1 + 3, 1 + 3)
+
+
 @pytest.mark.parametrize("wait", [None, Wait(0.1, 0.2)])
 async def test_constant_changes_neither_starve_a_template_nor_get_an_outdated_result_written(loop, wait):
     await loop.configure(wait, out='{{ file "a" }}')
