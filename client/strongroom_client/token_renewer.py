@@ -50,7 +50,7 @@ class TokenRenewer:
         self.lifetime = Lifetime(0, 0, is_renewable=False)
         self._session, self._clock, self._method = session, session.clock, method
         self._backoff, self._wrap_ttl, self._exit_on_error, self._on_error = backoff, wrap_ttl, exit_on_error, on_error
-        self._subscribers: list[Callable[[], None]] = []
+        self._subscribers: dict[object, Callable[[], None]] = {}
         self._login_requested = asyncio.Event()
         self._login_finished = asyncio.Event()
         self._login_error: ClientError | None = None
@@ -60,8 +60,13 @@ class TokenRenewer:
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Call `callback` after each login that yields a different token. Return a function that unsubscribes."""
-        self._subscribers.append(callback)
-        return lambda: self._subscribers.remove(callback)
+        handle = object()
+        self._subscribers[handle] = callback
+
+        def unsubscribe() -> None:
+            del self._subscribers[handle]
+
+        return unsubscribe
 
     async def get_token(self) -> str:
         """Return the current token, waiting for a login in flight. While logins fail, raise the latest error."""
@@ -123,7 +128,7 @@ class TokenRenewer:
         self.envelope, self.token, self._login_error = envelope, str(auth.get("client_token") or ""), None
         self.lifetime = _parse_lifetime(auth, granted_at)
         if self.token != previous or not self.token:
-            for callback in list(self._subscribers):
+            for callback in list(self._subscribers.values()):
                 callback()
 
     def _discard_if_invalid(self, token: str, error: RequestRejected) -> None:
