@@ -1,6 +1,7 @@
 """Waits on `sys/watch` for changes of paths and leases, and falls back to polling where the server has no watch."""
 
 import asyncio
+import contextlib
 import math
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -27,6 +28,13 @@ WAIT_SECONDS: Final = 600
 
 IDLE_SECONDS_MAX: Final = 40.0
 """The idle timeout of a watch request. The server sends a space every 15 s as a keepalive."""
+
+START_TIMEOUT_SECONDS: Final = 0.25
+"""How long new entries wait for the server's first response to the request in flight, before they replace it.
+
+Replacing a request costs a connection, and the entries that arrive meanwhile share the next one. The limit is for a
+node that hangs, and for a load balancer that buffers responses.
+"""
 
 BACKOFF_RESET_SECONDS: Final = 5.0
 """A watch that lasted this long resets the backoff."""
@@ -132,6 +140,8 @@ class _WatchBatch:
         """Whether the server has ever completed a watch."""
         self._request_outdated = asyncio.Event()
         """Set when the request in flight no longer matches the entries or the token."""
+        self._request_replaceable = asyncio.Event()
+        """Set when the request in flight is waiting for a change, has finished, or is of no more use."""
         self._paused_until = -math.inf if enabled else math.inf
         self._failures = 0
 
@@ -145,6 +155,7 @@ class _WatchBatch:
         if not entry.subscriptions:
             del self.entries[entry.name]
             if not self.entries:  # otherwise the next request simply leaves the entry out
+                self._request_replaceable.set()
                 self._request_outdated.set()
 
     def reset(self) -> None:
@@ -153,11 +164,13 @@ class _WatchBatch:
             self._paused_until, self._failures = -math.inf, 0
             for entry in self.entries.values():
                 entry.excluded_until, entry.denials = -math.inf, 0
+            self._request_replaceable.set()
             self._request_outdated.set()
 
     async def run(self) -> None:
         while True:
             self._request_outdated.clear()
+            self._request_replaceable.clear()
             now = self._clock.monotonic()
             if now < self._paused_until:
                 await wait_for_event(self._clock, self._request_outdated, self._paused_until - now)
@@ -171,6 +184,8 @@ class _WatchBatch:
                 watch = tasks.create_task(self._watch(included)) if included else None
                 await wait_for_event(self._clock, self._request_outdated, retry_at - now)
                 if watch is not None:
+                    with contextlib.suppress(TimeoutError):
+                        await asyncio.wait_for(self._request_replaceable.wait(), START_TIMEOUT_SECONDS)
                     watch.cancel()
 
     async def _watch(self, entries: Sequence[WatchEntry]) -> None:
@@ -194,6 +209,7 @@ class _WatchBatch:
                     self._apply(entries, result, started_at)
         except ClientError as error:
             self._handle_failure(error, started_at)
+        self._request_replaceable.set()
         self._request_outdated.set()
 
     async def _send(self, entries: Sequence[WatchEntry], token: str) -> Body:
@@ -207,6 +223,7 @@ class _WatchBatch:
                 # The server sends a first space once it has found all entries unchanged and is waiting for a change.
                 first_chunk = await anext(stream, b"")
                 if stream.status == 200 and first_chunk.isspace():
+                    self._request_replaceable.set()
                     for entry in entries:
                         entry.mark_open()
                 response = await stream.read()

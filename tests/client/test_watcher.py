@@ -8,14 +8,21 @@ from support.harness.polling import wait_until
 from support.suites.client_suite import create_approle, create_leasing_role
 
 from strongroom_client import Client, approle
+from strongroom_client import watcher as watcher_module
 from strongroom_client.token_renewer import TokenRenewer
 from strongroom_client.watcher import Watcher
 
 WATCH = "sys/watch"
+WAITING = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n \r\n"
 
 
 def result(changed=(), refused=(), **more) -> bytes:
     return respond(body={"data": {"changed": dict(changed), "refused": dict(refused), **more}})
+
+
+@pytest.fixture(autouse=True)
+def _replace_hanging_requests_at_once(monkeypatch):
+    monkeypatch.setattr(watcher_module, "START_TIMEOUT_SECONDS", 0)
 
 
 @pytest.fixture
@@ -122,6 +129,46 @@ async def test_rejected_paths_are_dropped_from_the_watch_and_a_denied_one_is_ret
     await denied.wait()
     assert [request.json["paths"] for request in scripted.requests[1:3]] == [{"a": 5}, {"a": 5, "denied": None}]
     assert (a.is_watched, denied.is_watched, plain.is_watched) == (True, True, False)
+
+
+@pytest.mark.parametrize(("response", "connections"), [(result({"a": 1}), 1), (WAITING, 2)], ids=["result", "waiting"])
+async def test_entries_that_arrive_before_the_first_response_share_the_next_request(
+    scripted, watcher, monkeypatch, response, connections
+):
+    monkeypatch.setattr(watcher_module, "START_TIMEOUT_SECONDS", None)
+
+    async def respond_after_more_entries(_request):
+        for path in "bcd":
+            watcher.watch_path(path)
+            for _ in range(20):
+                await asyncio.sleep(0)
+        return response
+
+    scripted.script(WATCH, respond_after_more_entries, hang)
+    watcher.watch_path("a")
+    await wait_until(lambda: scripted.requests and "d" in scripted.requests[-1].json["paths"])
+    assert (len(scripted.requests), scripted.accepted) == (2, connections)
+
+
+async def test_new_entry_replaces_a_request_that_gets_no_response(scripted, watcher):
+    scripted.script(WATCH, hang, result({"b": 1}), hang)
+    watcher.watch_path("a")
+    await wait_until(lambda: scripted.requests)
+    await watcher.watch_path("b").wait()
+
+
+async def test_login_replaces_a_request_without_waiting_for_its_response(scripted, session, start, monkeypatch):
+    monkeypatch.setattr(watcher_module, "START_TIMEOUT_SECONDS", None)
+    scripted.script("auth/approle/login", *(respond(body={"auth": {"client_token": name}}) for name in "ab"))
+    scripted.script(WATCH, hang)
+    session.tokens = TokenRenewer(session, approle("role"))
+    watcher = Watcher(session)
+    start(watcher.run())
+    watcher.watch_path("a")
+    for count in (1, 2):
+        await session.tokens.log_in()
+        await wait_until(lambda count=count: len(scripted.sent_to(WATCH)) == count)
+    assert scripted.requests[-1].get_header("X-Vault-Token") == "b"
 
 
 async def test_a_disabled_watcher_only_polls(scripted, session, clock, start):
