@@ -23,6 +23,8 @@ ENTRIES_MAX: Final = 4096
 BYTES_MAX: Final = 16 << 20
 """The two limits keep the cache within a sidecar's 128 MiB. Further responses are forwarded, not cached or renewed."""
 
+_EXACT_EVICTION_KINDS: Final = frozenset({"lease", "token", "token_accessor"})
+
 _log: Final = structlog.get_logger("agent.cache")
 
 
@@ -57,6 +59,8 @@ class _RecordRenewer(LeaseRenewer):
 class _Entry:
     record: LeaseRecord
     renewer: LeaseRenewer
+    identifiers: frozenset[str]
+    """The lease ID, tokens and accessor that the record had when it was added."""
     cleanup: ExitStack = field(default_factory=ExitStack)
 
 
@@ -71,7 +75,11 @@ class LeaseCache:
         self.changed = asyncio.Event()
         """Set after a record was added, renewed or evicted."""
         self._session, self._clock, self._jobs, self._watchers = session, session.clock, jobs, watchers
-        self._entries: dict[str, _Entry] = {}
+        self._entries: dict[_Entry, None] = {}
+        """All entries, oldest first."""
+        self._entries_by_key: dict[str, _Entry] = {}
+        self._entries_by_identifier: dict[str, set[_Entry]] = {}
+        """The entries that a revocation can affect, so that it need not scan the others."""
         self._tokens: set[str] = set()
         self._auto_auth_token = ""
         self._bytes = 0
@@ -81,7 +89,7 @@ class LeaseCache:
 
     def list_records(self) -> list[LeaseRecord]:
         """Return the records, with each token before its leases and children."""
-        return [entry.record for entry in self._entries.values()]
+        return [entry.record for entry in self._entries]
 
     def restore(self, records: Iterable[LeaseRecord]) -> None:
         """Add the records of an earlier process, except those that have expired."""
@@ -100,17 +108,17 @@ class LeaseCache:
 
     async def check_creator_token(self, key: str) -> None:
         """Look up the token that created a cached orphan token, to detect that the creator expired or was revoked."""
-        record = entry.record if (entry := self._entries.get(key)) else None
+        record = entry.record if (entry := self._entries_by_key.get(key)) else None
         if record is not None and record.creator and not record.owner:
             await self._watchers.check_token(record.creator, record.namespace)
 
     def lookup(self, key: str) -> Response | None:
         """Return the cached response for a request's key, or None."""
-        if (entry := self._entries.get(key)) is None:
+        if (entry := self._entries_by_key.get(key)) is None:
             return None
         record = entry.record
         if self._clock.monotonic() >= entry.renewer.lifetime.expires_at:
-            self._remove([record])
+            self._remove([entry])
             return None
         return add_cache_hit_headers(
             build_response(200, record.headers, record.body), self._clock.time() - record.cached_at
@@ -140,30 +148,38 @@ class LeaseCache:
         """Evict the selected records and stop renewing them. Nothing is revoked."""
         for evictions in self._evictions_by_request.values():
             evictions.append(eviction)
-        records = [record for record in self.list_records() if record.matches(eviction)]
-        if eviction.kind == "token" and eviction.value:
-            for record in self.list_records():
+        is_exact = eviction.kind in _EXACT_EVICTION_KINDS
+        candidates = self._entries_by_identifier.get(eviction.value, ()) if is_exact else self._entries
+        entries = [entry for entry in candidates if entry.record.matches(eviction)]
+        if eviction.kind == "token":
+            for entry in candidates:
+                record = entry.record
                 if record.creator == eviction.value:
+                    del self._entries_by_key[record.key]
                     record.stop_serving()
                 if record.owner == eviction.value and record.token and eviction.orphan_children:
                     record.owner = ""
                 elif record.owner == eviction.value:
-                    records.append(record)
-            self._entries = {entry.record.key: entry for entry in self._entries.values()}
-        self._remove(records)
+                    entries.append(entry)
+        self._remove(entries)
 
     def _add(self, record: LeaseRecord) -> None:
         is_cacheable = record.owner in ("", self._auto_auth_token) or record.owner in self._tokens
-        if not is_cacheable or record.key in self._entries or not self._has_capacity(record):
+        if not is_cacheable or record.key in self._entries_by_key or not self._has_capacity(record):
             return
-        entry = self._entries[record.key] = _Entry(record, _RecordRenewer(self._session, record, self.changed.set))
+        identifiers = frozenset({record.lease_id, record.token, record.accessor, record.owner, record.creator} - {""})
+        entry = _Entry(record, _RecordRenewer(self._session, record, self.changed.set), identifiers)
+        self._entries[entry] = None
+        self._entries_by_key[record.key] = entry
+        for identifier in identifiers:
+            self._entries_by_identifier.setdefault(identifier, set()).add(entry)
         self._bytes += len(record.body)
         entry.cleanup.callback(self._jobs.start(partial(self._renew, entry)))
         if record.token:
             self._tokens.add(record.token)
         else:
             watcher = entry.cleanup.enter_context(self._watchers.acquire(record.owner, record.namespace))
-            subscription = watcher.watch_lease(record.lease_id, on_change=partial(self._remove, [record]))
+            subscription = watcher.watch_lease(record.lease_id, on_change=partial(self._remove, [entry]))
             entry.cleanup.enter_context(subscription)
         self.changed.set()
 
@@ -177,17 +193,25 @@ class LeaseCache:
     async def _renew(self, entry: _Entry) -> None:
         reason = await entry.renewer.run()
         _log.debug("evicting a cache entry", path=entry.record.path, reason=reason.value)
-        self._remove([entry.record])
+        self._remove([entry])
 
-    def _remove(self, records: list[LeaseRecord]) -> None:
-        """Remove records, with all the leases and descendants of their tokens."""
-        while records:
-            tokens = {record.token for record in records} - {""}
-            for record in records:
-                if (entry := self._entries.get(record.key)) is not None and entry.record is record:
-                    del self._entries[record.key]
-                    self._bytes -= len(record.body)
-                    self._tokens.discard(record.token)
-                    entry.cleanup.close()
-            records = [record for record in self.list_records() if record.owner in tokens] if tokens else []
+    def _remove(self, entries: Iterable[_Entry]) -> None:
+        """Remove entries, with all the leases and descendants of their tokens."""
+        pending = list(entries)
+        while pending:
+            entry = pending.pop()
+            if entry not in self._entries:
+                continue
+            record = entry.record
+            del self._entries[entry]
+            self._entries_by_key.pop(record.key, None)  # absent after `stop_serving`
+            for identifier in entry.identifiers:
+                self._entries_by_identifier[identifier].remove(entry)
+                if not self._entries_by_identifier[identifier]:
+                    del self._entries_by_identifier[identifier]
+            self._bytes -= len(record.body)
+            self._tokens.discard(record.token)
+            entry.cleanup.close()
+            related_entries = self._entries_by_identifier.get(record.token, ())
+            pending += [other for other in related_entries if other.record.owner == record.token]
         self.changed.set()

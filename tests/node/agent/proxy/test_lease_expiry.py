@@ -10,7 +10,7 @@ from support.harness.clocks import ManualClock
 from strongroom_client.errors import RequestRejected
 from strongroom_node.agent.proxy.eviction import Eviction
 from strongroom_node.agent.proxy.lease_cache import LeaseCache
-from strongroom_node.agent.proxy.lease_record import build_record
+from strongroom_node.agent.proxy.lease_record import LeaseRecord, build_record
 from strongroom_node.agent.proxy.messages import ProxyRequest, build_response
 from strongroom_node.agent.proxy.watchers import TokenWatchers
 
@@ -76,6 +76,41 @@ async def test_orphan_token_is_renewed_but_not_served_from_the_cache_if_its_crea
     await issue(cache, "auth/token/create-orphan", ORPHAN, lambda: cache.evict(Eviction("token", "auto")))
     assert cache.lookup("key") is None
     assert [record.token for record in cache.list_records()] == ["orphan"]
+
+
+@pytest.mark.parametrize(
+    ("eviction", "evicted_keys"),
+    [
+        (Eviction("lease", "lease/7"), {"lease7"}),
+        (Eviction("token", "child/7"), {"child7", "lease7"}),
+        (Eviction("token_accessor", "accessor/7"), {"parent7", "child7", "lease7"}),
+        (Eviction("token", "accessor/7"), set()),
+    ],
+)
+async def test_revocation_examines_only_the_related_entries(clock, monkeypatch, eviction, evicted_keys):
+    def build(key, **fields):
+        times = {"ttl_seconds": TTL_SECONDS, "cached_at": clock.time(), "renewed_at": clock.time()}
+        return LeaseRecord(key=key, path="/v1/a", namespace="", headers=(), body=b"", **times, **fields)
+
+    records = [
+        record
+        for number in range(10)
+        for record in (
+            build(f"parent{number}", owner="", token=f"parent/{number}", accessor=f"accessor/{number}"),
+            build(f"child{number}", owner=f"parent/{number}", token=f"child/{number}"),
+            build(f"lease{number}", owner=f"child/{number}", lease_id=f"lease/{number}"),
+        )
+    ]
+    cache = create_cache(clock)
+    cache.restore(records)
+    examined = []
+    matches = LeaseRecord.matches
+    monkeypatch.setattr(LeaseRecord, "matches", lambda *arguments: examined.append(1) or matches(*arguments))
+    cache.evict(eviction)
+    assert {record.key for record in records if cache.lookup(record.key) is None} == evicted_keys
+    assert len(examined) <= 2
+    cache.evict(Eviction("all"))
+    assert not cache._entries_by_identifier
 
 
 async def test_lease_is_not_served_at_the_moment_of_its_expiry(cache, clock):
