@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -31,7 +31,7 @@ from strongroom_node.agent.proxy.static_entry import (
     parse_mount_lookup,
 )
 from strongroom_node.agent.proxy.watchers import TokenWatchers
-from strongroom_node.agent.proxy.write_effects import WriteEffects, join_path
+from strongroom_node.agent.proxy.write_effects import WriteEffects, join_path, locate_secret
 
 ENTRIES_MAX: Final = 1024
 """The limit on cached secrets. If one token reads them all, they use 4 of the server's 16 watches per token."""
@@ -42,6 +42,9 @@ VARIANTS_MAX: Final = 8
 
 IDLE_TOKENS_MAX: Final = 64
 """How many client tokens retain unused entries for an outage. Each occupies one of a node's 4,096 watches."""
+
+CONCURRENT_REFETCHES_MAX: Final = 8
+"""Refills a full cache in three seconds at a round trip of 20 ms, on fewer connections than an agent uses."""
 
 WATCH_START_TIMEOUT_SECONDS: Final = 2.0
 """How long the first read of a secret waits for the watch, before it returns without caching."""
@@ -75,6 +78,8 @@ class StaticSecretCache:
         self._clock, self._watchers, self._age_seconds_max = session.clock, watchers, age_seconds_max
         self._entries: dict[EntryKey, Entry] = {}
         """The entries, least recently used first."""
+        self._variant_counts: Counter[tuple[str, str, str]] = Counter()
+        self._body_bytes = 0
         self._auto_auth_token = ""
         self._refetch_requested = asyncio.Event()
 
@@ -177,14 +182,6 @@ class StaticSecretCache:
     def _list_caller_entries(self, key: EntryKey) -> list[Entry]:
         return [entry for other, entry in self._entries.items() if other.caller == key.caller]
 
-    def _list_variants(self, key: EntryKey) -> list[Entry]:
-        """Return a token's entries for one path, which differ in their queries or headers."""
-        return [
-            entry
-            for other, entry in self._entries.items()
-            if other.path == key.path and other.token == key.token and other.namespace == key.namespace
-        ]
-
     # --- filling
 
     def _is_cacheable(self, key: EntryKey, response: Response) -> bool:
@@ -213,7 +210,7 @@ class StaticSecretCache:
         elif entry.generation == generation:
             # A watch index of 0 means that the secret does not exist, and then nothing is cached. If the secret were
             # created, read and deleted between two comparisons of the index, the watch would report no change.
-            entry.response = response if index and is_cacheable else None
+            self._set_response(entry, response if index and is_cacheable else None)
             entry.index = index
             entry.fetched_at = started_at
             entry.deleted_at = started_at + compute_seconds_until_deletion(response)
@@ -224,6 +221,11 @@ class StaticSecretCache:
             if entry.needs_refetch:
                 await self._prepare_for_outage(entry, response)
         return response
+
+    def _set_response(self, entry: Entry, response: Response | None) -> None:
+        self._body_bytes -= _measure_body(entry)
+        entry.response = response
+        self._body_bytes += _measure_body(entry)
 
     async def _prepare_for_outage(self, entry: Entry, response: Response) -> None:
         """Obtain what a client requests along with an entry: its mount, and the new secrets in its folder."""
@@ -246,8 +248,12 @@ class StaticSecretCache:
                     self._prefetch(build_read(entry.request, path), entry.forward, frozenset())
 
     async def _load_mount(self, entry: Entry) -> MountLookup | None:
-        for other in self._list_caller_entries(entry.key):
-            if other.mount is not None and other.mount.contains(entry.key.path):
+        for other in reversed(self._entries.values()):  # the latest entries are filled first
+            if (
+                other.key.caller == entry.key.caller
+                and other.mount is not None
+                and other.mount.contains(entry.key.path)
+            ):
                 return other.mount
         request = build_read(entry.request, MOUNT_LOOKUP_PREFIX + entry.key.path.removesuffix("/"))
         with suppress(ClientError, TimeoutError):
@@ -296,13 +302,14 @@ class StaticSecretCache:
                 self._refetch_requested.set()
 
     async def run_refetches(self) -> None:
-        """Read invalidated entries again until cancelled, one at a time, because their clients may not."""
+        """Read invalidated entries again until cancelled, because their clients may not."""
         failures = 0
         while True:
             self._refetch_requested.clear()
-            for entry in filter(_is_refetch_due, list(reversed(self._entries.values()))):
-                with suppress(ClientError):
-                    await self._refresh(entry, entry.request)
+            due_entries = filter(_is_refetch_due, list(reversed(self._entries.values())))
+            async with asyncio.TaskGroup() as tasks:
+                for _ in range(CONCURRENT_REFETCHES_MAX):
+                    tasks.create_task(self._refetch(due_entries))
             if any(map(_is_refetch_due, self._entries.values())):
                 failures += 1
                 delay = REQUEST_BACKOFF.compute_delay(failures, self._clock.random())
@@ -311,15 +318,25 @@ class StaticSecretCache:
                 failures = 0
                 await self._refetch_requested.wait()
 
+    async def _refetch(self, entries: Iterator[Entry]) -> None:
+        for entry in entries:
+            with suppress(ClientError):
+                await self._refresh(entry, entry.request)
+
     def _watch(self, key: EntryKey, request: ProxyRequest, forward: Send) -> Entry:
-        entry = self._entries[key] = Entry(key, request.without_volatile_headers(), forward, self._clock.monotonic())
+        location = locate_secret(key.namespace, key.path)
+        entry = Entry(key, location, request.without_volatile_headers(), forward, self._clock.monotonic())
+        self._entries[key] = entry
+        self._variant_counts[key.variant_group] += 1
         watcher = entry.cleanup.enter_context(self._watchers.acquire(key.token, key.namespace))
         subscription = watcher.watch_path(key.path, on_change=partial(self._handle_change, entry))
         entry.subscription = entry.cleanup.enter_context(subscription)
         if self._outage_policy is not None:
             self._outage_policy.track_token(key.token)
-        if len(variants := self._list_variants(key)) > VARIANTS_MAX:
-            self._remove(variants[0])
+        if self._variant_counts[key.variant_group] > VARIANTS_MAX:
+            self._remove(
+                next(other for other in self._entries.values() if other.key.variant_group == key.variant_group)
+            )
         self._enforce_limits()
         return entry
 
@@ -337,7 +354,8 @@ class StaticSecretCache:
         if entry.response is not None:
             entry.needs_refetch = True
             self._refetch_requested.set()
-        entry.response = entry.mount = None
+        self._set_response(entry, None)
+        entry.mount = None
         entry.generation += 1
 
     def _invalidate_unwatched(self, is_selected: Callable[[EntryKey], bool]) -> None:
@@ -371,12 +389,12 @@ class StaticSecretCache:
         effects = WriteEffects(request)
         is_credible = is_acknowledged or any(key.token == request.token for key in self._entries)
         for key, entry in self._entries.items():
-            if not effects.may_affect(key.namespace, key.path):
+            if not effects.may_affect(entry.location):
                 continue
             entry.is_fresh = False
             entry.write_count += 1
             details = {} if policy is None else policy.get_details(key.token)
-            is_named = is_credible and (effects.names_token(details) or effects.names_path(key.namespace, key.path))
+            is_named = is_credible and (effects.names_token(details) or effects.names_path(entry.location))
             if is_named or (is_acknowledged and effects.may_end_access(details)):
                 self._invalidate(entry)
 
@@ -429,13 +447,13 @@ class StaticSecretCache:
                 self._remove(entry)
 
     def _enforce_limits(self) -> None:
-        self._enforce_limit(lambda _: 1, ENTRIES_MAX)
-        self._enforce_limit(lambda entry: 0 if entry.response is None else len(entry.response.body), BYTES_MAX)
+        if len(self._entries) > ENTRIES_MAX:
+            self._enforce_limit(lambda _: 1, ENTRIES_MAX)
+        if self._body_bytes > BYTES_MAX:
+            self._enforce_limit(_measure_body, BYTES_MAX)
 
     def _enforce_limit(self, measure: Callable[[Entry], int], limit: int) -> None:
         """Evict least recently used entries: first of a token with over half of the limit, last of auto-auth."""
-        if sum(map(measure, self._entries.values())) <= limit:
-            return
         usage: Counter[str] = Counter()
         for key, entry in self._entries.items():
             usage[key.token] += measure(entry)
@@ -448,12 +466,19 @@ class StaticSecretCache:
 
     def _remove(self, entry: Entry) -> None:
         del self._entries[entry.key]
+        self._variant_counts[entry.key.variant_group] -= 1
+        if not self._variant_counts[entry.key.variant_group]:
+            del self._variant_counts[entry.key.variant_group]
         self._invalidate(entry)
         entry.is_evicted = True
         entry.changed.set()
         entry.cleanup.close()
         if self._outage_policy is not None and all(other.token != entry.key.token for other in self._entries):
             self._outage_policy.release_token(entry.key.token)
+
+
+def _measure_body(entry: Entry) -> int:
+    return 0 if entry.response is None else len(entry.response.body)
 
 
 def _is_inconclusive(response: Response) -> bool:

@@ -14,6 +14,7 @@ from strongroom_client.errors import ResponseInvalid
 from strongroom_client.response import Body, Response
 from strongroom_client.subscription import Subscription
 from strongroom_node.agent.proxy.messages import ProxyRequest, Send, is_stale
+from strongroom_node.agent.proxy.write_effects import SecretLocation
 
 MOUNT_LOOKUP_PREFIX: Final = "sys/internal/ui/mounts/"
 
@@ -46,6 +47,11 @@ class EntryKey(NamedTuple):
         return self.path.endswith("/")
 
     @property
+    def variant_group(self) -> tuple[str, str, str]:
+        """What a token's entries for one path have in common. They differ in their queries or headers."""
+        return self.token, self.namespace, self.path
+
+    @property
     def has_batch_token(self) -> bool:
         """Whether the caller's token is a batch token."""
         return self.token.startswith(_BATCH_TOKEN_PREFIXES)
@@ -73,6 +79,7 @@ class Entry:
     """One token's watch on one secret or listing, and the response that the watch keeps valid."""
 
     key: EntryKey
+    location: SecretLocation
     request: ProxyRequest
     forward: Send
     used_at: float

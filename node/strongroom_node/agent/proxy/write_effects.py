@@ -1,7 +1,7 @@
 """Which static secrets a write through the proxy affects, before any watch can report it. No I/O."""
 
 import re
-from typing import Final
+from typing import Final, NamedTuple
 
 from strongroom_client.response import Body
 from strongroom_node.agent.proxy.eviction import find_revocation
@@ -23,21 +23,36 @@ def join_path(namespace: str, path: str) -> str:
     return "/".join(["", *filter(None, f"{namespace}/{path}".split("/")), ""])
 
 
+class SecretLocation(NamedTuple):
+    """The forms of a path that writes are compared by. An entry computes them once, and not for each write."""
+
+    full_path: str
+    mount_prefix: str
+    """The namespace and the path's first segment, which belongs to either a mount path or a child namespace."""
+    secret_name: list[str]
+    """The segments that all API paths of one secret share, wherever its mount ends."""
+
+
+def locate_secret(namespace: str, path: str) -> SecretLocation:
+    """Return the location of an API path in a namespace."""
+    full_path = join_path(namespace, path)
+    secret_name = [segment for segment in full_path.split("/") if segment not in _KV2_SEGMENTS]
+    return SecretLocation(full_path, join_path(namespace, path.partition("/")[0]), secret_name)
+
+
 class WriteEffects:
     """The effects of one write. `token_details` is the data of a lookup of the token that has cached a secret."""
 
     def __init__(self, request: ProxyRequest) -> None:
-        self._path = join_path(request.namespace, request.api_path)
-        self._mount_prefix = _build_mount_prefix(request.namespace, request.api_path)
-        self._secret_name = _split_secret_name(self._path)
+        self._path, self._mount_prefix, self._secret_name = locate_secret(request.namespace, request.api_path)
         self._changes_access = _ACCESS_PATHS.search(request.path) is not None
         self._affects_all = self._changes_access or _AVAILABILITY_PATHS.search(request.path) is not None
         self._revocation = find_revocation(request)
         self._subtree = _SUBTREE_PATH.fullmatch(self._path)
 
-    def may_affect(self, namespace: str, path: str) -> bool:
+    def may_affect(self, location: SecretLocation) -> bool:
         """Return whether the next read of a path must go to the server, so that a client reads its own writes."""
-        prefix = _build_mount_prefix(namespace, path)
+        prefix = location.mount_prefix
         return self._affects_all or prefix.startswith(self._mount_prefix) or self._mount_prefix.startswith(prefix)
 
     def may_end_access(self, token_details: Body) -> bool:
@@ -58,19 +73,8 @@ class WriteEffects:
             return any(name.lower() in (token_details.get(key) or ()) for key in ("policies", "identity_policies"))
         return self._changes_access and name == token_details.get("entity_id")
 
-    def names_path(self, namespace: str, path: str) -> bool:
+    def names_path(self, location: SecretLocation) -> bool:
         """Return whether the write names a secret, its mount, or one of its namespaces."""
-        full_path = join_path(namespace, path)
-        if self._subtree is not None and full_path.startswith(self._subtree[1] + self._subtree[2]):
+        if self._subtree is not None and location.full_path.startswith(self._subtree[1] + self._subtree[2]):
             return True
-        return _split_secret_name(full_path) == self._secret_name
-
-
-def _split_secret_name(path: str) -> list[str]:
-    """Return the segments that all API paths of one secret share, wherever its mount ends."""
-    return [segment for segment in path.split("/") if segment not in _KV2_SEGMENTS]
-
-
-def _build_mount_prefix(namespace: str, path: str) -> str:
-    """Join a namespace and a path's first segment, which belongs to either a mount path or a child namespace."""
-    return join_path(namespace, path.partition("/")[0])
+        return location.secret_name == self._secret_name

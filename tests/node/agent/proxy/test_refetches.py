@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.fakes.scripted_http import fail, respond
+from support.fakes.scripted_http import fail, hang, respond
 from support.harness.clocks import ManualClock
 from support.harness.polling import wait_until
 
@@ -129,6 +129,19 @@ async def test_secret_that_another_token_may_have_deleted_is_not_served_until_it
     assert await mount.call("GET", "kv/a") == 503
     mount.failure = None
     await mount.wait_for_responses("kv/a")
+
+
+async def test_new_auto_auth_token_reads_its_secrets_concurrently_up_to_a_limit(mount, upstream, monkeypatch):
+    monkeypatch.setattr(static_cache, "CONCURRENT_REFETCHES_MAX", 2)
+    mount.secrets = {"kv/a", "kv/b", "kv/c"}
+    for path in ("kv/b", "kv/c"):
+        await mount.call("GET", path)
+    await mount.wait_for_responses(*mount.secrets)
+    upstream.requests.clear()
+    for path in mount.secrets:
+        upstream.script(path, hang)
+    mount.static.set_auto_auth_token("next")
+    await wait_until(lambda: sum(len(upstream.sent_to(path)) for path in mount.secrets) == 2)
 
 
 async def test_auto_auth_token_gets_no_secret_before_its_first_read(mount):

@@ -167,6 +167,25 @@ async def test_oldest_entry_is_evicted_once_the_responses_exceed_the_size_limit(
     assert not await server.is_hit()
 
 
+async def test_replaced_and_evicted_responses_do_not_count_towards_the_size_limit(server):
+    await server.fill()
+    server.report_change()
+    await server.fill()
+    assert server.cache._static_secrets._body_bytes == len(json.dumps(SECRET))
+    server.cache.evict(Eviction("all"))
+    assert server.cache._static_secrets._body_bytes == 0
+
+
+async def test_only_the_cached_variants_of_a_path_count_towards_their_limit(server, monkeypatch):
+    monkeypatch.setattr(static_cache, "VARIANTS_MAX", 2)
+    first, second, third = (READ.with_header("X-Variant", name) for name in "abc")
+    for _ in range(2):
+        server.cache.evict(Eviction("all"))
+        for request in (first, second, third):
+            await server.fill(request)
+        assert [await server.is_hit(request) for request in (third, second, first)] == [True, True, False]
+
+
 async def test_entry_is_not_served_while_its_watch_is_closed(server):
     await server.fill()
     server.is_open = False
