@@ -121,6 +121,29 @@ def test_export_reads_eight_secrets_at_a_time_and_matches_each_with_its_name(vau
     assert sorted(vault.list_names("GET")) == NAMES
 
 
+@pytest.mark.parametrize(
+    ("obstacle", "message"),
+    [
+        ("link", "leads out/sub out of"),
+        ("file", "in the way of out/sub"),
+        ("directory", "in the way of out/sub/s01.json"),
+    ],
+)
+def test_export_writes_nothing_if_a_destination_is_blocked(vault, strongroom, tmp_path, obstacle, message):
+    vault.responses["GET", "kv/metadata/app"] = [respond_with(200, {"data": {"keys": ["s00", "sub/"]}})]
+    vault.add_response("GET", "kv/metadata/app/sub", {"data": {"keys": ["s01", "s02"]}})
+    (tmp_path / "out").mkdir()
+    if obstacle == "link":
+        (tmp_path / "out/sub").symlink_to(tmp_path / "in")
+    elif obstacle == "file":
+        (tmp_path / "out/sub").touch()
+    else:
+        (tmp_path / "out/sub/s01.json").mkdir(parents=True)
+    outcome = strongroom(*EXPORT)
+    assert (outcome.code, message in outcome.err) == (1, True)
+    assert not (tmp_path / "out/s00.json").exists()
+
+
 @pytest.mark.parametrize("version", [1, 2])
 def test_import_writes_eight_secrets_at_a_time_on_kept_connections(vault, strongroom, version):
     vault.set_version(version)

@@ -2,6 +2,9 @@
 
 import os
 import unicodedata
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,6 +26,9 @@ from strongroom_node.cli.secret_files.formats import FILE_FORMATS, format_secret
 FILE_NAME_BYTES_MAX: Final = 240
 """File systems allow 255, and the temporary file has a suffix."""
 
+WRITER_THREADS: Final = 8
+"""Each file is synced, which takes most of an export's time unless the syncs overlap."""
+
 
 def _export_folder(context: Context) -> int:
     file_format = context.format
@@ -40,16 +46,22 @@ def _export_folder(context: Context) -> int:
     try:
         files = _plan_files(context, secrets, directory, file_format)
         confirm_plan(context, [f"{'Overwrite' if os.path.lexists(path) else 'Create'} {path}" for path in files])
-        for path, content in files.items():
-            for parent in reversed(path.parents):
-                if not parent.is_dir():
-                    parent.mkdir(mode=0o700)
-            write_atomically(str(path), content, 0o600)
+        _write_files(files)
     except OSError as error:
         raise CommandFailed(
             escape_controls(f"Error writing {error.filename or directory}: {error.strerror}")
         ) from error
     return report_success(context, f"Exported {format_count(len(files), 'secret')} to {directory}, in plain text.")
+
+
+def _write_files(files: dict[Path, bytes]) -> None:
+    """Create the directories and the files. After an error or Ctrl-C, the writes in progress still complete."""
+    for folder in dict.fromkeys(path.parent for path in files):
+        for directory in (*reversed(folder.parents), folder):
+            if not directory.is_dir():
+                directory.mkdir(mode=0o700)
+    with ThreadPoolExecutor(WRITER_THREADS) as threads:
+        list(threads.map(partial(write_atomically, mode=0o600), map(str, files), files.values()))
 
 
 def _plan_files(
@@ -59,11 +71,12 @@ def _plan_files(
     files = {}
     problems = []
     spellings: dict[str, str] = {}
+    check_folder = cache(partial(_check_folder, directory))
     for name, data in secrets.items():
         try:
             segments = encode_file_path(name, file_format)
             _check_spelling(segments, spellings)
-            _check_destination(directory, segments)
+            _check_destination(directory, segments, check_folder=check_folder)
             text = format_secret(data, file_format)
             files[directory.joinpath(*segments)] = text.encode()
         except ValueError as error:
@@ -86,14 +99,20 @@ def _check_spelling(segments: list[str], spellings: dict[str, str]) -> None:
             raise ValueError(f"On macOS or Windows, {path} would be the same file as {earlier_path}.")
 
 
-def _check_destination(directory: Path, segments: list[str]) -> None:
+def _check_destination(directory: Path, segments: list[str], *, check_folder: Callable[[Path], None]) -> None:
     if any(len(segment.encode()) > FILE_NAME_BYTES_MAX for segment in segments):
         raise ValueError(f"Its file name would be longer than {FILE_NAME_BYTES_MAX} bytes.")
     path = directory.joinpath(*segments)
-    if not Path(os.path.realpath(path.parent)).is_relative_to(os.path.realpath(directory)):
-        raise ValueError(f"A symbolic link leads {path} out of the directory.")
-    if path.is_dir() or any(os.path.lexists(parent) and not parent.is_dir() for parent in path.parents):
-        raise ValueError(f"Another file or directory is in the way of {path}.")
+    check_folder(path.parent)
+    if path.is_dir():
+        raise ValueError(f"A directory is in the way of {path}.")
+
+
+def _check_folder(directory: Path, folder: Path) -> None:
+    if not Path(os.path.realpath(folder)).is_relative_to(os.path.realpath(directory)):
+        raise ValueError(f"A symbolic link leads {folder} out of the directory.")
+    if any(os.path.lexists(path) and not path.is_dir() for path in (folder, *folder.parents)):
+        raise ValueError(f"Another file is in the way of {folder}.")
 
 
 def _find_import_difference(data: dict[str, Any], text: str, file_format: str) -> str:
