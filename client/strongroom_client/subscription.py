@@ -41,6 +41,8 @@ class WatchEntry:
     """Whether a watch request is in flight in which the server waits for `index` to change."""
     excluded_until: float = -math.inf
     """The monotonic time until which watch requests omit this entry."""
+    is_deferred: bool = False
+    """Whether watch requests still omit this new entry, to add it together with others."""
     denials: int = 0
     subscriptions: list[Subscription] = field(default_factory=list)
     closed_at: float = -math.inf
@@ -106,6 +108,11 @@ class Subscription:
     def is_open(self) -> bool:
         """Whether the server is waiting for a change right now. A cache may serve the path only while this is true."""
         return self._entry.is_open
+
+    @property
+    def is_deferred(self) -> bool:
+        """Whether the watch starts only after a delay, for which a cache's client should not wait."""
+        return self._entry.is_deferred
 
     @property
     def last_open_at(self) -> float:

@@ -36,6 +36,14 @@ Replacing a request costs a connection, and the entries that arrive meanwhile sh
 node that hangs, and for a load balancer that buffers responses.
 """
 
+IMMEDIATE_ENTRIES_MAX: Final = 32
+DEFERRAL_SECONDS: Final = 0.25
+"""A cache's further paths join a batch at most once in this time.
+
+A cache learns of its paths one by one, and adding one makes the server check the whole batch twice. For a full batch,
+that costs as much as twenty reads.
+"""
+
 BACKOFF_RESET_SECONDS: Final = 5.0
 """A watch that lasted this long resets the backoff."""
 
@@ -54,7 +62,7 @@ class Watcher:
     server is Vault or OpenBao, during an outage, if the server cannot watch the path, or if `enabled` is false.
 
     A cache sets `tracks_access`. Subscriptions then have `access_expires_at`, and are notified and lose their index
-    whenever the token may have lost its access.
+    whenever the token may have lost its access. The watch of a new path may be deferred.
     """
 
     def __init__(
@@ -90,6 +98,7 @@ class Watcher:
                 while True:
                     for batch in self._batches[started:]:
                         tasks.create_task(batch.run())
+                        tasks.create_task(batch.include_deferred_entries())
                     started = len(self._batches)
                     self._batch_added.clear()
                     await self._batch_added.wait()
@@ -142,13 +151,25 @@ class _WatchBatch:
         """Set when the request in flight no longer matches the entries or the token."""
         self._request_replaceable = asyncio.Event()
         """Set when the request in flight is waiting for a change, has finished, or is of no more use."""
+        self._has_deferred_entries = asyncio.Event()
         self._paused_until = -math.inf if enabled else math.inf
         self._failures = 0
 
     def add(self, entry: WatchEntry) -> None:
         if self._paused_until > self._clock.monotonic():
             entry.fall_back()
+        elif self._tracks_access and not entry.is_lease and len(self.entries) > IMMEDIATE_ENTRIES_MAX:
+            entry.is_deferred = True
+            self._has_deferred_entries.set()
         else:
+            self._request_outdated.set()
+
+    async def include_deferred_entries(self) -> None:
+        while await self._has_deferred_entries.wait():
+            await self._clock.sleep(DEFERRAL_SECONDS)
+            self._has_deferred_entries.clear()
+            for entry in self.entries.values():
+                entry.is_deferred = False
             self._request_outdated.set()
 
     def release(self, entry: WatchEntry) -> None:
@@ -175,7 +196,9 @@ class _WatchBatch:
             if now < self._paused_until:
                 await wait_for_event(self._clock, self._request_outdated, self._paused_until - now)
                 continue
-            included = [entry for entry in self.entries.values() if entry.excluded_until <= now]
+            included = [
+                entry for entry in self.entries.values() if entry.excluded_until <= now and not entry.is_deferred
+            ]
             retry_at = min(
                 (entry.excluded_until for entry in self.entries.values() if entry.excluded_until > now),
                 default=math.inf,

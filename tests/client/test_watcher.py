@@ -171,6 +171,21 @@ async def test_login_replaces_a_request_without_waiting_for_its_response(scripte
     assert scripted.requests[-1].get_header("X-Vault-Token") == "b"
 
 
+async def test_further_paths_of_a_cache_join_a_large_watch_together(scripted, session, clock, start, monkeypatch):
+    monkeypatch.setattr(watcher_module, "IMMEDIATE_ENTRIES_MAX", 1)
+    scripted.script(WATCH, result({"a": 1}), WAITING, result({"b": 1, "c": 1}), WAITING)
+    watcher = Watcher(session, tracks_access=True)
+    start(watcher.run())
+    a, b = watcher.watch_path("a"), watcher.watch_path("b")
+    await wait_until(lambda: a.is_open)
+    c = watcher.watch_path("c")
+    assert [(each.is_deferred, each.is_open) for each in (a, b, c)] == [(False, True), (True, False), (True, False)]
+    await clock.skip(watcher_module.DEFERRAL_SECONDS)
+    await wait_until(lambda: b.is_open and c.is_open)
+    assert ["".join(request.json["paths"]) for request in scripted.requests] == ["a", "a", "abc", "abc"]
+    assert not watcher.watch_lease("lease").is_deferred
+
+
 async def test_a_disabled_watcher_only_polls(scripted, session, clock, start):
     watcher = Watcher(session, poll_seconds=100, enabled=False)
     start(watcher.run())

@@ -117,12 +117,8 @@ class StaticSecretCache:
         entry = self._entries.get(key) or self._watch(key, request, forward)
         entry.reads_in_flight += 1
         try:
-            if first_response is not None:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(WATCH_START_TIMEOUT_SECONDS):
-                        await entry.changed.wait()
-                if not entry.subscription.index:
-                    return first_response
+            if first_response is not None and not await _wait_for_index(entry):
+                return first_response  # the next read or a refetch fills the entry
             return await self._read_or_serve_stale(
                 request, partial(self._refresh, entry), partial(self._lookup_stale, entry)
             )
@@ -475,6 +471,16 @@ class StaticSecretCache:
         entry.cleanup.close()
         if self._outage_policy is not None and all(other.token != entry.key.token for other in self._entries):
             self._outage_policy.release_token(entry.key.token)
+
+
+async def _wait_for_index(entry: Entry) -> bool:
+    """Wait for a new entry's watch unless it is deferred, and return whether it has reported an existing secret."""
+    if entry.subscription.is_deferred:
+        return False
+    with suppress(TimeoutError):
+        async with asyncio.timeout(WATCH_START_TIMEOUT_SECONDS):
+            await entry.changed.wait()
+    return bool(entry.subscription.index)
 
 
 def _measure_body(entry: Entry) -> int:

@@ -29,6 +29,7 @@ class QuietServer:
     def __init__(self):
         self.index = 1
         self.is_open = True
+        self.is_deferred = False
         self.access_expires_at = None
         self.envelope = SECRET
         self.during_read = lambda: None
@@ -184,6 +185,13 @@ async def test_only_the_cached_variants_of_a_path_count_towards_their_limit(serv
         for request in (first, second, third):
             await server.fill(request)
         assert [await server.is_hit(request) for request in (third, second, first)] == [True, True, False]
+
+
+async def test_first_read_neither_waits_for_a_deferred_watch_nor_is_cached(server):
+    server.is_deferred = True
+    assert not await server.is_hit()
+    server.is_deferred = False
+    await server.fill()
 
 
 async def test_entry_is_not_served_while_its_watch_is_closed(server):
