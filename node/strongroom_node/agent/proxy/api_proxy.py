@@ -146,6 +146,8 @@ async def _wait_for_token(renewer: TokenRenewer) -> str:
 
     The request is then forwarded without a token, so that health checks and clients' own logins still work.
     """
+    if renewer.token:
+        return renewer.token
     with suppress(ClientError, TimeoutError):
         async with asyncio.timeout(LOGIN_WAIT_SECONDS):
             return await renewer.get_token()

@@ -29,7 +29,7 @@ class ResponseCache:
         if request.has_inline_auth:
             return await self._forward(request, send)
         # A cache hit would accept an MFA passcode that has already been used.
-        if any(name.lower() == "x-vault-mfa" for name, _ in request.headers):
+        if request.has_header("X-Vault-MFA"):
             return await self._forward(request, send)
         key = request.compute_cache_key()
         if self._leases is not None:

@@ -112,8 +112,7 @@ class ClientConnection:
 
     async def _read_request(self) -> ProxyRequest | None:
         """Read a request, or return None if the client has disconnected."""
-        async with asyncio.timeout(self._config.http_read_header_timeout or None):
-            head = await self._receive_head()
+        head = await self._receive_head(_compute_deadline(self._config.http_read_header_timeout))
         if not isinstance(head, h11.Request):
             return None
         self._method = head.method.decode("ascii")
@@ -126,11 +125,11 @@ class ClientConnection:
         if self._protocol.they_are_waiting_for_100_continue:
             await self._send(h11.InformationalResponse(status_code=100, headers=[], reason="Continue"))
         body = bytearray()
-        async with asyncio.timeout(self._config.http_read_timeout or None):
-            while isinstance(event := await self._receive(), h11.Data):
-                body += event.data
-                self._check_body_size(len(body))
-                self._reserve_body(len(body))
+        deadline = _compute_deadline(self._config.http_read_timeout)
+        while isinstance(event := await self._receive(deadline), h11.Data):
+            body += event.data
+            self._check_body_size(len(body))
+            self._reserve_body(len(body))
         return ProxyRequest(self._method, head.target.decode("ascii"), headers, bytes(body))
 
     def _check_body_size(self, size: int) -> None:
@@ -144,23 +143,24 @@ class ClientConnection:
         if sum(self._body_sizes.values()) > max(BODIES_BYTES_MAX, self._config.max_request_size):
             raise _RequestInvalid(503, "too many large requests are in flight; the request was not executed")
 
-    async def _receive_head(self) -> object:
+    async def _receive_head(self, deadline: float | None) -> object:
         """Receive a head. Unlike Go and the server, h11 rejects a target that is not ASCII, so retry it escaped."""
         received = bytearray(self._protocol.trailing_data[0])
         try:
-            return await self._receive(copy_to=received)
+            return await self._receive(deadline, copy_to=received)
         except _RequestInvalid:
             line, separator, rest = received.partition(b"\n")
             if line.isascii() or b" HTTP/" not in line:
                 raise
         self._protocol = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
         self._protocol.receive_data(quote_from_bytes(line, _ASCII).encode() + separator + rest)
-        return await self._receive()
+        return await self._receive(deadline)
 
-    async def _receive(self, *, copy_to: bytearray | None = None) -> object:
+    async def _receive(self, deadline: float | None, *, copy_to: bytearray | None = None) -> object:
         try:
             while (event := self._protocol.next_event()) is h11.NEED_DATA:
-                data = await self._reader.read(READ_BYTES)
+                async with asyncio.timeout_at(deadline):  # only here, because most requests arrive in one read
+                    data = await self._reader.read(READ_BYTES)
                 if copy_to is not None:
                     copy_to += data
                 self._protocol.receive_data(data)
@@ -233,5 +233,11 @@ class ClientConnection:
 
     async def _write(self, data: bytes) -> None:
         self._writer.write(data)
-        async with asyncio.timeout(self._config.http_write_timeout or WRITE_TIMEOUT_SECONDS):
-            await self._writer.drain()
+        if self._writer.transport.get_write_buffer_size() or self._writer.is_closing():  # then `drain` waits or raises
+            async with asyncio.timeout(self._config.http_write_timeout or WRITE_TIMEOUT_SECONDS):
+                await self._writer.drain()
+
+
+def _compute_deadline(timeout_seconds: float) -> float | None:
+    """Return when a timeout that starts now expires, on the event loop's clock. A timeout of 0 never does."""
+    return asyncio.get_running_loop().time() + timeout_seconds if timeout_seconds else None

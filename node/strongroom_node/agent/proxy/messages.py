@@ -5,6 +5,8 @@ import json
 import posixpath
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass, replace
+from functools import cached_property
+from operator import itemgetter
 from typing import Any, Final, Self
 from urllib.parse import unquote
 
@@ -25,7 +27,7 @@ _VOLATILE_HEADERS: Final = frozenset(
 """Headers that differ between repetitions of one request, and that cannot change what the server permits."""
 
 
-@dataclass(frozen=True, slots=True, repr=False)
+@dataclass(frozen=True, repr=False)
 class ProxyRequest:
     """A client's request. `target` is the encoded path and query."""
 
@@ -36,7 +38,11 @@ class ProxyRequest:
     may_retry: bool = True
     """Whether `num_retries` applies."""
 
-    @property
+    @cached_property
+    def _first_header_values(self) -> dict[str, str]:
+        return {name.lower(): value for name, value in reversed(self.headers)}
+
+    @cached_property
     def path(self) -> str:
         """The decoded path, without repeated slashes or dot segments, such as `/v1/secret/app`."""
         return posixpath.normpath("/" + unquote(self.target.partition("?")[0]).lstrip("/"))
@@ -51,7 +57,7 @@ class ProxyRequest:
         """The encoded query."""
         return self.target.partition("?")[2]
 
-    @property
+    @cached_property
     def token(self) -> str:
         """The token that the server will use: `X-Vault-Token`, or else a bearer token."""
         return self.get_header(TOKEN_HEADER) or self.bearer_token
@@ -62,7 +68,7 @@ class ProxyRequest:
         scheme, _, credentials = self.get_header("Authorization").partition(" ")
         return credentials.strip() if scheme.lower() == "bearer" else ""
 
-    @property
+    @cached_property
     def namespace(self) -> str:
         """The namespace in the header, normalized."""
         return normalize_namespace(self.get_header(NAMESPACE_HEADER))
@@ -75,7 +81,9 @@ class ProxyRequest:
     @property
     def is_wrapped(self) -> bool:
         """Whether the client requests response wrapping."""
-        return any(name.lower() == "x-vault-wrap-ttl" and value not in ("", "0") for name, value in self.headers)
+        return self.has_header("X-Vault-Wrap-TTL") and any(
+            name.lower() == "x-vault-wrap-ttl" and value not in ("", "0") for name, value in self.headers
+        )
 
     @property
     def has_inline_auth(self) -> bool:
@@ -84,16 +92,20 @@ class ProxyRequest:
 
     def has_header(self, name: str) -> bool:
         """Return whether a header is present, even if it is empty."""
-        return any(key.lower() == name.lower() for key, _ in self.headers)
+        return name.lower() in self._first_header_values
 
     def get_header(self, name: str) -> str:
         """Return the first value of a header, or an empty string."""
-        return next((value for key, value in self.headers if key.lower() == name.lower()), "")
+        return self._first_header_values.get(name.lower(), "")
 
     def with_header(self, name: str, value: str) -> Self:
-        """Return a copy in which the header has only this value. An empty value removes the header."""
-        other_headers = tuple(pair for pair in self.headers if pair[0].lower() != name.lower())
-        return replace(self, headers=(*other_headers, (name, value)) if value else other_headers)
+        """Return a request in which the header has only this value. An empty value removes the header."""
+        headers = self.headers
+        if self.has_header(name):
+            headers = tuple(pair for pair in headers if pair[0].lower() != name.lower())
+        elif not value:
+            return self
+        return replace(self, headers=(*headers, (name, value)) if value else headers)
 
     def without_volatile_headers(self) -> Self:
         """Return a copy that the proxy can repeat later, without the client's tracing and consistency headers."""
@@ -114,7 +126,7 @@ class ProxyRequest:
         """
         pairs = [(name.lower(), value) for name, value in self.headers]
         pairs = [pair for pair in pairs if pair[0] not in _VOLATILE_HEADERS and pair[0] not in ignored_headers]
-        head = json.dumps([self.method, self.target, sorted(pairs, key=lambda pair: pair[0])])
+        head = json.dumps([self.method, self.target, sorted(pairs, key=itemgetter(0))])
         return hashlib.sha256(head.encode() + self.body).hexdigest()
 
 
@@ -142,9 +154,9 @@ def set_headers(response: Response, headers: dict[str, str]) -> Response:
 
 def add_cache_hit_headers(response: Response, age_seconds: float) -> Response:
     """Return a cached response with the headers of a cache hit. The listener adds a current `Date`."""
-    pairs = [pair for pair in response.header_pairs if pair[0].lower() != "date"]
-    headers = {"X-Cache": "HIT", "Age": str(max(int(age_seconds), 0))}
-    return set_headers(response._replace(header_pairs=tuple(pairs)), headers)
+    pairs = [pair for pair in response.header_pairs if pair[0].lower() not in {"age", "date", "x-cache"}]
+    pairs += [("X-Cache", "HIT"), ("Age", str(max(int(age_seconds), 0)))]
+    return build_response(response.status, pairs, response.body)
 
 
 def is_stale(response: Response) -> bool:

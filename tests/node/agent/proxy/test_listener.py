@@ -173,6 +173,30 @@ async def test_idle_and_excess_connections_are_closed(app, monkeypatch):
         first.close()
 
 
+@pytest.mark.parametrize(
+    ("setting", "start"),
+    [
+        ("http_read_header_timeout", b"GET /v1/a HTTP/1.1\r\nA: "),
+        ("http_read_timeout", b"PUT /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n\r\n"),
+    ],
+)
+async def test_trickling_client_cannot_extend_a_read_timeout(app, setting, start):
+    async with running_proxy(app, listener=f'{setting} = "100ms"') as proxy:
+        reader, writer = await connect(proxy)
+        writer.write(start)
+        await wait_until(lambda: reader.at_eof() or writer.is_closing() or writer.write(b"a"), seconds=20)
+        writer.close()
+
+
+async def test_client_that_reads_no_response_is_disconnected(app, upstream):
+    upstream.script("a", respond(200, bytes(16 << 20)))
+    async with running_proxy(app, listener='http_write_timeout = "50ms"', address=upstream.address) as proxy:
+        _, writer = await connect(proxy)
+        writer.write(b"GET /v1/a HTTP/1.1\r\nHost: a\r\n\r\nGET /v1/")
+        await wait_until(lambda: writer.is_closing() or writer.write(b"a"), seconds=8)
+        writer.close()
+
+
 async def test_metrics_and_quit_are_handled_by_the_agent(app):
     async with running_proxy(app) as proxy:
         assert (await proxy.call("POST", "/agent/v1/quit")).status == 404
