@@ -15,7 +15,7 @@ from typing import NoReturn
 REQUEST_BYTES_MAX = 1 << 16  # below the default size of a socket's buffer
 PRELOADED_MODULES = (
     "strongroom_node.cli.main",
-    "strongroom_node.server",
+    "strongroom_node.server.start",
     "strongroom_node.storages.raft",
     "strongroom_node.engines.kv",
     "aiohttp",

@@ -69,7 +69,7 @@ def _import_server() -> Callable[[ServerOptions], int]:
     if hides_rich:
         sys.modules["rich"] = None  # type: ignore[assignment]  # None is the documented way to fail an import
     try:
-        run: Callable[[ServerOptions], int] = import_module("strongroom_node.server").run
+        run: Callable[[ServerOptions], int] = import_module("strongroom_node.server.start").run
     except ModuleNotFoundError as error:
         raise CommandFailed(f"The server cannot be started: {error.name} is missing.", 1) from error
     finally:

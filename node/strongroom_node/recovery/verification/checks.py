@@ -21,7 +21,6 @@ from strongroom_node.engines import registry as engine_registry
 from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED_PREFIX, VERSIONS, build_data_key
 from strongroom_node.engines.kv.record import decode_secret
 from strongroom_node.namespaces.store import PREFIX, NamespaceStore, decode_record
-from strongroom_node.recovery.verification.boot import boot_mounts
 from strongroom_node.recovery.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_node.sdk.internal.entry_points import AUTH_METHODS, ENGINES, find_plugins
 from strongroom_node.sdk.mount import Mount
@@ -31,6 +30,7 @@ from strongroom_storage import codec
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import NAMESPACE_PREFIX, RESERVED_PREFIX, is_bootstrap_key
 from strongroom_storage.errors import BarrierUninitialized, CodecInvalid, FrameInvalid, RootKeyInvalid, StoreCorrupt
+lazy from strongroom_node.recovery.verification.boot import boot_mounts  # a fifth of the imports of a verification
 
 _PROGRESS_INTERVAL_RECORDS: Final = 4096
 
