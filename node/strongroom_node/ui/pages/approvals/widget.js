@@ -21,7 +21,8 @@ export async function loadRequests(/** @type {AbortSignal} */ signal) {
 
 export default function openWidget(page) {
 	count = 0;
-	if (!session.token?.entity_id) return () => null; // only an entity can be in a group of approvers
+	// Only an entity can be in a group of approvers. The server rejects the poll of a token with limited uses.
+	if (!session.token?.entity_id || session.token.num_uses) return () => null;
 	const poll = () => loadRequests(page.signal).catch(() => {}); // the inbox shows errors
 	poll();
 	page.every(POLL_INTERVAL_MS, poll);

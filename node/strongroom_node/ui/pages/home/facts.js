@@ -4,6 +4,7 @@ import { ApprovalError, list, loadCapabilities, PREVIEW, read } from "../../api.
 import { catalog, hasEndpoint } from "../../catalog.js";
 import { redraw } from "../../render.js";
 import { currentNamespace } from "../../router.js";
+import { session } from "../../session.js";
 import { loadSeals, RECOVERY_DRILL } from "../backups/recovery.js";
 import { isClustered } from "../cluster/monitor.js";
 import { DAY_MS, isRenewalDue, URGENT_DAYS } from "../pki/expiry.js";
@@ -11,6 +12,7 @@ import { listPublicCertificates } from "../pki/public_certificates.js";
 import { isHealthShown } from "../problems/monitor.js";
 import { PROBLEMS_PATH } from "../registry.js";
 
+const PENDING_APPROVALS = "sys/control-group/pending";
 const SCHEDULES = "sys/storage/raft/snapshot-auto/config/";
 const SCHEDULE_STATUS = "sys/storage/raft/snapshot-auto/status/";
 /** Each schedule and PKI mount costs requests whenever the page opens. */
@@ -85,7 +87,12 @@ async function loadCertificates(signal) {
  * @type {Record<string, {noun: string, needs?: string[], endpoint?: string, clusterWide?: boolean, load?: (signal: AbortSignal) => Promise<any>}>}
  */
 const SOURCES = {
-	approvals: { noun: "approvals", endpoint: "sys/control-group/pending" },
+	approvals: {
+		noun: "approvals",
+		endpoint: PENDING_APPROVALS,
+		// The server would reject a token with limited uses, and take one of them.
+		load: async (signal) => (session.token.num_uses ? undefined : read(PENDING_APPROVALS, {}, signal, PREVIEW)),
+	},
 	audit: { noun: "audit devices", needs: ["sys/audit", "read", "sudo"], clusterWide: true },
 	backups: {
 		noun: "backups",
