@@ -63,10 +63,13 @@ if (vaultPath?.endsWith("/oidc/callback")) {
 		captureInvitation();
 		if (!session.token) redraw();
 	});
-	sessionEvents.addEventListener("change", switchScreen);
 	events.addEventListener("error", async (/** @type {CustomEvent} */ { detail: error }) => {
 		if (/DR secondary mode/.test(error.message) && (await needsSecondaryScreen())) switchScreen();
 	});
-	startSession().then(switchScreen);
+	startSession().then(() => {
+		// A resumed login is a change too, and an earlier listener would load the screen twice.
+		sessionEvents.addEventListener("change", switchScreen);
+		switchScreen();
+	});
 }
 mount(() => view(), document.getElementById("app"));

@@ -61,8 +61,13 @@ export function formatRelative(time, now = Date.now()) {
 	return seconds < 0 ? `${formatRoundedSpan(-seconds)} ago` : `in ${formatRoundedSpan(seconds)}`;
 }
 
-export const formatTime = (time) =>
-	new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" });
+// toLocaleString with options would build this for each call, which is half the cost of a table's row.
+const TIME_FORMAT = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
+
+export function formatTime(time) {
+	const date = new Date(time);
+	return Number.isNaN(date.getTime()) ? String(date) : TIME_FORMAT.format(date);
+}
 
 /** Format the RFC 3339 times within a message of the server. */
 export const formatTimesIn = (text) => text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, formatTime);

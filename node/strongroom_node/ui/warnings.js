@@ -16,8 +16,8 @@ export function addWarnings(/** @type {string[]} */ texts, /** @type {boolean} *
 	for (const text of texts) {
 		if (isRead && seenInReads.has(text)) continue;
 		if (isRead) seenInReads.add(text);
+		if (!shown.has(text)) redraw();
 		shown.set(text, isRead ? 0 : 1);
-		redraw();
 	}
 }
 

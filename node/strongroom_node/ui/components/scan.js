@@ -5,6 +5,8 @@ import { h, redraw } from "../render.js";
 import { Button, Notice } from "./basics.js";
 import { Failure, Placeholder } from "./page.js";
 
+const LONG_LIST_ITEMS = 100; // a shorter list is drawn faster than a step arrives
+
 const Hidden = (count) =>
 	Notice("warning", `A deny rule in your policies hides ${pluralize(count, "entry", "entries")}.`);
 
@@ -15,6 +17,7 @@ const Hidden = (count) =>
  */
 export function startScan({ step, signal, pageSize = 100 }) {
 	const scan = { items: [], next: "", hidden: 0, isBusy: false, error: null };
+	let drawnCount = 0;
 	async function advance(target) {
 		Object.assign(scan, { isBusy: true, error: null });
 		try {
@@ -25,7 +28,10 @@ export function startScan({ step, signal, pageSize = 100 }) {
 		}
 		scan.isBusy = Boolean(scan.next) && !scan.error && !signal.aborted && scan.items.length < target;
 		if (scan.isBusy) advance(target);
-		if (!signal.aborted) redraw();
+		// Drawing all rows after every step would take quadratic time, so a long list waits until it has doubled.
+		if (signal.aborted || (scan.isBusy && drawnCount >= LONG_LIST_ITEMS && scan.items.length < 2 * drawnCount)) return;
+		drawnCount = scan.items.length;
+		redraw();
 	}
 	scan.started = advance(pageSize);
 	scan.view = (Results, Nothing) => [scan.hidden > 0 && Hidden(scan.hidden), Items(Results, Nothing)];

@@ -138,7 +138,6 @@ function watchRows(folder, signal) {
 			state: version && describeState(version),
 			canRead: can(secret.api.data, "read"),
 		});
-		redraw();
 	}
 	const observer = new IntersectionObserver(async (entries) => {
 		const visible = entries.filter((entry) => entry.isIntersecting).map(({ target }) => target);
@@ -147,6 +146,7 @@ function watchRows(folder, signal) {
 		// After a failure the cells stay empty, and the secret's own page shows the error.
 		const can = await loadCapabilities(secrets.flatMap(({ api }) => [api.data, api.metadata])).catch(() => () => false);
 		await Promise.allSettled(secrets.map((secret, index) => load(names.get(visible[index]), secret, can)));
+		if (visible.length) redraw();
 	});
 	signal.addEventListener("abort", () => observer.disconnect());
 	function watch(name, row) {

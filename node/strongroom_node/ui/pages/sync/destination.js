@@ -44,12 +44,13 @@ function Secrets(state) {
 	const { secrets, may } = state;
 	const text = "Add one here, or on the Sync tab of a secret.";
 	if (!secrets.length) return Empty({ icon: "cloud", title: "No secret is synced here", text });
-	const failed = secrets.filter((row) => may.add && isRetriable(row) && state.canRead(row));
+	const canRetry = (row) => may.add && isRetriable(row) && state.canRead(row);
+	const failed = secrets.filter(canRetry);
 	const Actions = (row) =>
 		h(
 			"div",
 			{ class: "actions" },
-			failed.includes(row) && RetryButton(state, [row], "Retry", "quiet"),
+			canRetry(row) && RetryButton(state, [row], "Retry", "quiet"),
 			may.remove && Button({ kind: "quiet danger", onclick: () => stopSyncing(state, row) }, "Stop syncing"),
 		);
 	const columns = [
