@@ -1,6 +1,7 @@
 """One Chromium and one server for all browser tests. A console error or CSP violation fails the test that causes it."""
 
 from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,24 @@ RESET = """async () => {
   (await import("/ui/components/status.js")).clearStatus();
   (await import("/ui/components/dialog.js")).closeDialog();
   return (await import("/ui/api.js")).getToken();
+}"""
+# A request is in flight until its body has arrived, so the page has handled it before a test sees the count fall.
+COUNT_REQUESTS = """(pattern) => {
+  const original = window.fetch;
+  const stop = () => void (window.fetch = original);
+  const counts = (window.requestCounts = { total: 0, peak: 0, inFlight: 0, stop });
+  window.fetch = async (url, options) => {
+    if (!new RegExp(pattern).test(url)) return original(url, options);
+    counts.total++;
+    counts.peak = Math.max(counts.peak, ++counts.inFlight);
+    try {
+      const response = await original(url, options);
+      const text = await response.text();
+      return Object.assign(response, { text: async () => text });
+    } finally {
+      counts.inFlight--;
+    }
+  };
 }"""
 
 
@@ -82,3 +101,21 @@ def tab(shared_tab: Tab, server: Server) -> Iterator[Tab]:
     shared_tab.problems.clear()
     shared_tab.allowed.clear()
     assert not problems
+
+
+@pytest.fixture
+def count_requests() -> Callable[[Tab, str], AbstractContextManager[dict[str, int]]]:
+    """Count a tab's requests whose URL matches a pattern. After the block, the result has `total` and `peak`."""
+
+    @contextmanager
+    def count(tab: Tab, pattern: str) -> Iterator[dict[str, int]]:
+        counts: dict[str, int] = {}
+        tab.page.evaluate(COUNT_REQUESTS, pattern)
+        try:
+            yield counts
+        finally:
+            counts |= tab.page.evaluate(
+                "requestCounts.stop() ?? {total: requestCounts.total, peak: requestCounts.peak}"
+            )
+
+    return count

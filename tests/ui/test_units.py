@@ -7,7 +7,9 @@ import pytest
 
 FILES = sorted(Path(__file__).with_name("unit").glob("*.js"))
 CASES = [
-    (path, name) for path in FILES for name in re.findall(r"^export function (\w+)", path.read_text(), re.MULTILINE)
+    (path, name)
+    for path in FILES
+    for name in re.findall(r"^export (?:async )?function (\w+)", path.read_text(), re.MULTILINE)
 ]
 RUN = """async ([url, name]) => (await import(url))[name]((actual, expected) => {
   const [left, right] = [actual, expected].map((value) => JSON.stringify(value));

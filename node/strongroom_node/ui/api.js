@@ -1,5 +1,6 @@
 // Every request to the server, its errors and its warnings.
 
+import { mapConcurrently } from "./concurrency.js";
 import { currentNamespace, encodePath } from "./router.js";
 import { addWarnings } from "./warnings.js";
 
@@ -16,6 +17,7 @@ export const OWN_WARNINGS = Object.freeze({ ownWarnings: /.*/s });
 
 let token = "";
 let approvalHandler = null;
+let promptQueue = Promise.resolve();
 
 /** Emits `error` with the APIError as `detail`, so that the session notices an expired token or a sealed node. */
 export const events = new EventTarget();
@@ -24,6 +26,9 @@ export const setToken = (value) => (token = value);
 
 /** A failed request. `status` is 0 if the server was unreachable. */
 export class APIError extends Error {
+	/** The delay after which a rate limit admits the request, or 0 for any other failure. */
+	retryAfterSeconds = 0;
+
 	constructor(status, message, request, body) {
 		super(message);
 		this.status = status;
@@ -43,8 +48,9 @@ export class ApprovalError extends APIError {
 
 /**
  * Set what happens to requests that need approval or MFA. `handler(request)` is called before each request is sent, and
- * returns two functions. If the request is held, `waitForApproval` gets `hold(reason)`, which sends the request again,
- * and returns the result of `send`. If it needs MFA, `verify` gets the argument of `requestFactors` (see step_up.js).
+ * returns two functions, or null if the request may not prompt. If the request is held, `waitForApproval` gets
+ * `hold(reason)`, which sends the request again, and returns the result of `send`. If it needs MFA, `verify` gets the
+ * argument of `requestFactors` (see step_up.js).
  */
 export const setApprovalHandler = (handler) => (approvalHandler = handler);
 
@@ -88,24 +94,37 @@ export async function send(request) {
 		const isHeld = response.headers.has(APPROVAL_HEADER);
 		return { body: isHeld ? body : reportWarnings(request, body), isHeld };
 	}
-	const submit = (options) =>
-		attempt(options).catch((denial) => {
-			const hints = denial.status === 403 && denial.message.match(MFA_REQUIRED)?.[1].split(",");
-			if (!hints || !prompts) throw denial;
-			const resend = (mfa) => attempt({ ...options, mfa });
-			return prompts.verify({ request: { ...request, namespace }, hints, denial, resend });
-		});
+	function verify(denial, options) {
+		const hints = findFactorHints(denial);
+		if (!hints) throw denial;
+		const resend = (mfa) => attempt({ ...options, mfa });
+		return prompts.verify({ request: { ...request, namespace }, hints, denial, resend });
+	}
 	async function hold(reason) {
 		// Without its response, the request could not be withdrawn.
-		const { body, isHeld } = await submit({ reason, signal: null });
+		const options = { reason, signal: null };
+		const { body, isHeld } = await attempt(options).catch((denial) => verify(denial, options));
 		return isHeld ? { held: describeHeld(request, namespace, body) } : { body };
 	}
 	// With "report" the server stores nothing, so approvers get only the requests that the user has confirmed.
-	const { body, isHeld } = await submit({ approval: "report" });
-	if (!isHeld) return body;
+	const report = { approval: "report" };
+	/** @type {{body?: any, isHeld?: boolean, denial?: APIError}} */
+	const first = await attempt(report).catch((denial) => {
+		if (!prompts || !findFactorHints(denial)) throw denial;
+		return { denial };
+	});
+	if (!first.denial && !first.isHeld) return first.body;
 	if (!prompts) throw new ApprovalError(request);
-	return prompts.waitForApproval(hold);
+	// Many requests can be in flight, but only one of them prompts at a time.
+	const result = promptQueue.then(async () => {
+		const { body, isHeld } = first.denial ? await verify(first.denial, report) : first;
+		return isHeld ? prompts.waitForApproval(hold) : body;
+	});
+	promptQueue = result.catch(() => {});
+	return result;
 }
+
+const findFactorHints = (error) => error.status === 403 && error.message.match(MFA_REQUIRED)?.[1].split(",");
 
 function reportWarnings(request, body) {
 	// The warning of a login that needs MFA only tells an API client which request comes next.
@@ -183,6 +202,7 @@ function decodeResponse(request, response, text) {
 	const errors = [...(body.errors ?? []), body.data?.reason].filter(Boolean);
 	const message = errors.join("\n") || body.error_description || body.data?.error || `HTTP status ${status}`;
 	const error = new APIError(status, message.replace(/^\d+ errors? occurred:|\t\* /g, "").trim(), request, body);
+	if (status === 429) error.retryAfterSeconds = Number(response.headers.get("Retry-After")) || 0;
 	if (request.token === undefined) events.dispatchEvent(new CustomEvent("error", { detail: error }));
 	throw error;
 }
@@ -213,13 +233,12 @@ export const remove = (path) => send({ method: "DELETE", path });
  */
 export async function loadCapabilities(paths) {
 	const granted = new Map();
-	const unique = [...new Set(paths)];
+	const chunks = Map.groupBy(new Set(paths), (_, index) => Math.floor(index / CAPABILITY_PATHS_MAX));
 	try {
-		for (let start = 0; start < unique.length; start += CAPABILITY_PATHS_MAX) {
-			const body = { paths: unique.slice(start, start + CAPABILITY_PATHS_MAX) };
-			const { data } = await write("sys/capabilities-self", body, null, PREVIEW);
+		await mapConcurrently([...chunks.values()], async (chunk) => {
+			const { data } = await write("sys/capabilities-self", { paths: chunk }, null, PREVIEW);
 			for (const [path, capabilities] of Object.entries(data)) granted.set(path, capabilities);
-		}
+		});
 	} catch (error) {
 		if (error.status === 403 || error instanceof ApprovalError) return () => true;
 		throw error;

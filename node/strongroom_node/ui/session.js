@@ -3,6 +3,7 @@
 // A root token is neither shared nor kept: every script of the origin can listen on the channel.
 
 import { events, getToken, read, send, setToken } from "./api.js";
+import { resetConcurrency } from "./concurrency.js";
 import { redraw } from "./render.js";
 import { currentNamespace, link, setNamespace } from "./router.js";
 import { preferences, tabState } from "./storage.js";
@@ -42,6 +43,7 @@ async function lookUp(token) {
 async function adopt(token, isOwned) {
 	Object.assign(session, await lookUp(token), { isOwned, notice: "" });
 	setToken(token);
+	resetConcurrency(session.token);
 	const user = identifyUser();
 	tabState.save("login", isRoot() ? null : { token, isOwned, user, logoutCount: preferences.load("logoutCount") });
 	if (interrupted?.user !== user) interrupted = null;
@@ -64,6 +66,7 @@ async function resumeLogin() {
 function clear(notice, user = session.token && identifyUser()) {
 	if (user) history.replaceState({ user }, "");
 	setToken("");
+	resetConcurrency(null);
 	getPage = () => null;
 	tabState.save("login", null);
 	tabState.save("recent", null);

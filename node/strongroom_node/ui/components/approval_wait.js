@@ -23,7 +23,6 @@ const INVALID_WRAPPING_TOKEN = "wrapping token is not valid or does not exist";
 const APPROVAL_EXPIRED = "The request has expired or was withdrawn. It has not run.";
 
 let current = null;
-let queue = Promise.resolve();
 let controller = new AbortController();
 let lastActionAt = 0;
 
@@ -48,16 +47,12 @@ export function watchApprovals(signal, isLoading) {
 	setApprovalHandler((request) => {
 		const isRead = ["GET", "LIST"].includes(request.method);
 		const isExpected = !isRead || isLoading() || Date.now() - lastActionAt < ACTION_WINDOW_MS;
+		if (!isExpected) return null;
 		// Taken now, so that a response that arrives after a navigation opens no dialog on the next page.
 		const canceled = AbortSignal.any([signal, controller.signal, request.signal].filter(Boolean));
 		return {
-			waitForApproval(hold) {
-				if (!isExpected) throw new ApprovalError(request);
-				const result = queue.then(() => requestApproval(request, hold, canceled));
-				queue = result.catch(() => {});
-				return result;
-			},
-			verify: (stepUp) => (isExpected ? requestFactors(stepUp, canceled, cancelAll) : Promise.reject(stepUp.denial)),
+			waitForApproval: (hold) => requestApproval(request, hold, canceled),
+			verify: (stepUp) => requestFactors(stepUp, canceled, cancelAll),
 		};
 	});
 }

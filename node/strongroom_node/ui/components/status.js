@@ -51,7 +51,8 @@ export function leaveStatus() {
 /**
  * Report a change and offer to undo it. `effect` says what undoing does. `undo` throws if the data has changed again;
  * after it succeeds, `afterUndo` runs. `path`, and `view` if only one shows it, are the route of the changed item.
- * The offer ends when the user leaves that item, or with `staysOnPage` the page from which it was changed.
+ * The offer ends when the user leaves that item, or with `staysOnPage` the page from which it was changed. With
+ * `isResumable`, it stays after `undo` has failed.
  */
 export function offerUndo(offer) {
 	const message = { tone: "ok", afterUndo: reload, home: identifyPage(), ...offer };
@@ -94,7 +95,9 @@ export async function undoLast() {
 		announce("Undone.");
 		await offer.afterUndo();
 	} catch (error) {
-		announce(`Not undone: ${error.message}`, "danger");
+		const text = `Not undone: ${error.message}`;
+		if (offer.isResumable) offerUndo({ ...offer, text, tone: "danger", effect: "Undo continues with the rest." });
+		else announce(text, "danger");
 	}
 }
 

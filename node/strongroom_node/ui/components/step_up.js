@@ -2,6 +2,7 @@
 //
 // The dialog has a layer of its own, because it often opens above the dialog that sent the request.
 
+import { PREVIEW } from "../api.js";
 import { OPERATIONS, VERBS } from "../copy_as.js";
 import { explainFactorError } from "../explanations.js";
 import { requestChallenge, signChallenge } from "../passkey.js";
@@ -10,38 +11,34 @@ import { Button, Field, Notice } from "./basics.js";
 import { showDialog } from "./dialog.js";
 
 let current = null;
-let queue = Promise.resolve();
 
 /**
  * Resolve to the result of `resend(header)`, or throw `denial` if the user cancels. `hints` are the server's
  * `METHOD[:KIND]` of each factor. `cancel` aborts `signal`.
  * @param {{request: any, hints: string[], denial: Error, resend: (header: string) => Promise<any>}} stepUp
  */
-export function requestFactors(stepUp, signal, cancel) {
-	const result = queue.then(async () => {
-		if (signal.aborted) throw stepUp.denial;
-		const { promise, resolve, reject } = Promise.withResolvers();
-		const factors = stepUp.hints.map((hint) => hint.split(":")).map(([name, kind]) => ({ name, kind, passcode: "" }));
-		const dialog = { ...stepUp, factors, signal, cancel, resolve, reject, error: "", isSent: false, element: null };
-		// A request that was sent may have run, so its own result is reported.
-		signal.addEventListener("abort", () => dialog.isSent || reject(stepUp.denial));
-		current = dialog;
+export async function requestFactors(stepUp, signal, cancel) {
+	if (signal.aborted) throw stepUp.denial;
+	const { promise, resolve, reject } = Promise.withResolvers();
+	const factors = stepUp.hints.map((hint) => hint.split(":")).map(([name, kind]) => ({ name, kind, passcode: "" }));
+	const dialog = { ...stepUp, factors, signal, cancel, resolve, reject, error: "", isSent: false, element: null };
+	// A request that was sent may have run, so its own result is reported.
+	signal.addEventListener("abort", () => dialog.isSent || reject(stepUp.denial));
+	current = dialog;
+	redraw();
+	return promise.finally(() => {
+		current = null;
+		dialog.element?.close();
 		redraw();
-		return promise.finally(() => {
-			current = null;
-			dialog.element?.close();
-			redraw();
-		});
 	});
-	queue = result.catch(() => {});
-	return result;
 }
 
 async function formatFactor({ request, signal }, { name, kind, passcode }) {
 	if (!kind) return name;
 	if (kind !== "ASSERTION") return `${name}:${passcode.replaceAll(" ", "")}`;
 	const body = { method_id: name, purpose: "request", operation: OPERATIONS[request.method], path: request.path };
-	const challenge = await requestChallenge(body, { namespace: request.namespace, token: request.token });
+	// A prompt for the challenge would wait for this one to close.
+	const challenge = await requestChallenge(body, { ...PREVIEW, namespace: request.namespace, token: request.token });
 	return `${name}:${await signChallenge(challenge, signal)}`;
 }
 

@@ -2,6 +2,7 @@
 
 import { list, read, write } from "../../api.js";
 import { runWithRollback } from "../../components/job_form.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { grantToGroup } from "./external_group.js";
 import {
 	admitEveryone,
@@ -27,8 +28,11 @@ import { updateShared } from "./resources.js";
 export async function readRoles(mountPath, roleName) {
 	const role = await read(`${mountPath}role/${roleName}`);
 	const names = !role || isTeamRole(role) ? (await list(`${mountPath}role`)).keys : [];
-	const roles = [];
-	for (const name of names) if (name !== roleName) roles.push({ name, role: await read(`${mountPath}role/${name}`) });
+	const otherNames = names.filter((name) => name !== roleName);
+	const roles = await mapConcurrently(otherNames, async (name) => ({
+		name,
+		role: await read(`${mountPath}role/${name}`),
+	}));
 	const others = roles.filter((other) => role && isTeamRole(other.role) && haveSameSettings(role, other.role));
 	const userClaim = (role ?? roles.find((other) => other.role?.role_type === "oidc")?.role)?.user_claim;
 	return { role, roles, others, userClaim };

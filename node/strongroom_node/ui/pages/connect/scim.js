@@ -6,6 +6,7 @@ import { Muted, Notice } from "../../components/basics.js";
 import { runWithRollback, SelectField, TextField } from "../../components/job_form.js";
 import { SecretValue } from "../../components/secret_value.js";
 import { Table } from "../../components/table.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { formatCLI } from "../../copy_as.js";
 import { h } from "../../render.js";
 import { currentNamespace } from "../../router.js";
@@ -70,11 +71,9 @@ async function detectAttribute(accessor) {
 	const { path, type } = catalog.mounts.find((mount) => mount.accessor === accessor);
 	if (type !== "oidc" && type !== "jwt") return "userName";
 	const defaultRole = (await read(`${path}config`))?.default_role;
-	const attributes = new Set();
-	for (const name of defaultRole ? [defaultRole] : (await list(`${path}role`)).keys) {
-		const role = await read(`${path}role/${name}`);
-		if (role) attributes.add(ID_CLAIM.test(role.user_claim) ? "externalId" : "userName");
-	}
+	const names = defaultRole ? [defaultRole] : (await list(`${path}role`)).keys;
+	const roles = (await mapConcurrently(names, (name) => read(`${path}role/${name}`))).filter(Boolean);
+	const attributes = new Set(roles.map((role) => (ID_CLAIM.test(role.user_claim) ? "externalId" : "userName")));
 	if (attributes.size !== 1) throw new Error(`The roles of ${path} have no common user claim. Choose one.`);
 	return [...attributes][0];
 }

@@ -13,6 +13,7 @@ import { fillTemplate } from "../../openapi.js";
 import { NAME_KEYS, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
+import { createBatch } from "../kv/batch.js";
 import {
 	buildCrumbs,
 	canCreate,
@@ -82,19 +83,17 @@ async function loadRows({ endpoint: { item }, values, signal }, rows, names) {
 async function deleteSelected({ endpoint, values, mount }, selection, names) {
 	const total = selection.size;
 	const count = pluralize(total, formatNoun(endpoint), "items");
+	const batch = createBatch();
+	const items = [...selection].map((name) => ({ name, path: formatItemPath(endpoint.item, values, name) }));
 	async function run() {
-		for (const name of [...selection]) {
-			await remove(formatItemPath(endpoint.item, values, name)).catch((error) => {
-				throw new Error(`Deleted ${total - selection.size} of ${total}. ${name} was not deleted: ${error.message}`);
-			});
-			selection.delete(name);
-		}
+		await batch.run(items, ({ name, path }) => remove(path).then(() => selection.delete(name)));
 		announce(`Deleted ${count}.`);
 	}
 	const effect = describeDeletion(endpoint.item, mount);
 	const text = `${names.join(", ")} will be deleted.${effect && total > 1 ? " For each:" : ""}${effect}`;
 	await confirmAction({ title: `Delete ${count}?`, text, action: "Delete", name: "delete", run });
-	if (selection.size < total) reload();
+	await batch.settle();
+	if (batch.done.size || batch.uncertain.size) reload();
 }
 
 function EmptyList({ endpoint, mount }, title, actions, createPath) {

@@ -1,34 +1,48 @@
 // Apply an action to several items. Each is its own transaction, so the action can stop halfway, continue and be undone.
 
 import { announce, offerUndo } from "../../components/status.js";
+import { mapConcurrently } from "../../concurrency.js";
+import { formatNames } from "../../format.js";
+import { runJob } from "../../jobs.js";
 
 /**
  * Create the progress of an action. `run(items, task)` skips the items in `done`, so calling it again continues.
- * `failed` is the item at which it stopped, whose request may have been applied even so. `settle()` waits for a run
- * that outlives its dialog.
+ * `uncertain` has the failed items whose request may have been applied even so. `settle()` waits for a run that
+ * outlives its dialog. See `mapConcurrently` for what a task may do.
  */
 export function createBatch() {
 	let running = Promise.resolve();
 	const batch = {
 		/** @type {Map<string, any>} */
 		done: new Map(),
-		failed: null,
-		run: (/** @type {any[]} */ items, task) => (running = runRemaining(items, task)),
+		/** @type {Map<string, any>} */
+		uncertain: new Map(),
+		run: (/** @type {any[]} */ items, task) => (running = runJob(() => runRemaining(items, task))),
 		settle: () => running.catch(() => {}),
+		markDone(item) {
+			batch.done.set(item.path, item);
+			batch.uncertain.delete(item.path);
+		},
 	};
 	async function runRemaining(items, task) {
 		const remaining = items.filter(({ path }) => !batch.done.has(path));
 		const total = batch.done.size + remaining.length;
-		for (const item of remaining) {
+		const pathByError = new Map();
+		async function runItem(item) {
 			try {
 				await task(item);
 			} catch (error) {
-				batch.failed = item;
-				throw new Error(`${batch.done.size} of ${total} done. Stopped at ${item.path}: ${error.message}`);
+				pathByError.set(error, item.path);
+				if (error.status === 0 || error.status >= 500) batch.uncertain.set(item.path, item);
+				throw error;
 			}
-			batch.done.set(item.path, item);
+			batch.markDone(item);
 		}
-		batch.failed = null;
+		await mapConcurrently(remaining, runItem).catch((error) => {
+			const doubt = batch.uncertain.size ? `, and possibly ${formatNames([...batch.uncertain.keys()].sort())}` : "";
+			const location = pathByError.has(error) ? `Stopped at ${pathByError.get(error)}: ` : "";
+			throw new Error(`${batch.done.size} of ${total} done${doubt}. ${location}${error.message}`);
+		});
 	}
 	return batch;
 }
@@ -41,5 +55,11 @@ export function createBatch() {
 export function reportBatch(folder, { text, problem, effect, items, revert }) {
 	const message = { text: problem ? `${text} ${problem}` : text, tone: problem ? "warning" : "ok" };
 	if (!items?.length) return announce(message.text, message.tone);
-	offerUndo({ ...message, path: folder.path, effect, undo: () => createBatch().run(items, revert) });
+	const batch = createBatch();
+	// If a move back was applied without a response, its source is gone.
+	const revertOnce = (item) =>
+		revert(item).catch((error) => {
+			if (error.status !== 404 || !batch.uncertain.has(item.path)) throw error;
+		});
+	offerUndo({ ...message, path: folder.path, effect, isResumable: true, undo: () => batch.run(items, revertOnce) });
 }

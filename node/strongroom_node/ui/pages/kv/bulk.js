@@ -6,6 +6,7 @@ import { Button, Field, focus, Notice } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { isEqual } from "../../diff.js";
 import { formatNames, pluralize } from "../../format.js";
 import { h } from "../../render.js";
@@ -16,6 +17,7 @@ import { describeState, locate, walkFolder } from "./store.js";
 const PLAN_ROWS_MAX = 100;
 const BATCH_SECRETS_MAX = 1000; // one request each
 const HOUR_MS = 3_600_000;
+const PLAN_AGE_MS_MAX = 5000; // an undo that starts later, as after a rate limit, checks its plan again
 
 const sum = (rows, count) => rows.reduce((total, row) => total + count(row), 0);
 
@@ -105,17 +107,14 @@ async function listReverseMoves({ from, to, secrets }) {
 }
 
 // A move whose response was lost has been applied if its source is gone and it could be reversed.
-async function resolveFailedMove(batch) {
-	if (!batch.failed) return;
-	const { path, from, to } = batch.failed;
-	const isGone = await planMove(from, to).then(
-		() => false,
-		({ status }) => status === 404,
-	);
-	if (!isGone || !(await planMove(to, from).catch(() => null))) return;
-	batch.done.set(path, batch.failed);
-	batch.failed = null;
-}
+const resolveUncertainMoves = (batch) =>
+	mapConcurrently([...batch.uncertain.values()], async (row) => {
+		const isGone = await planMove(row.from, row.to).then(
+			() => false,
+			({ status }) => status === 404,
+		);
+		if (isGone && (await planMove(row.to, row.from).catch(() => null))) batch.markDone(row);
+	});
 
 /** Move or copy the `items` of a folder with their history. A single item can also get a new name. */
 export async function confirmTransfer(folder, /** @type {any[]} */ items, { isCopy }) {
@@ -128,12 +127,12 @@ export async function confirmTransfer(folder, /** @type {any[]} */ items, { isCo
 	}
 	async function plan(text) {
 		const target = text.trim().replace(/^\//, "");
-		const plans = [];
-		if (!isCopy) await resolveFailedMove(batch);
-		for (const { path } of items.filter((item) => !batch.done.has(item.path))) {
+		if (!isCopy) await resolveUncertainMoves(batch);
+		const remaining = items.filter((item) => !batch.done.has(item.path));
+		const plans = await mapConcurrently(remaining, async ({ path }) => {
 			const to = isSingle ? target : target.replace(/\/?$/, "/") + path.slice(folder.path.length);
-			plans.push({ path, target, ...(await planMove(path, to, isCopy)) });
-		}
+			return { path, target, ...(await planMove(path, to, isCopy)) };
+		});
 		const describe = ({ to, secrets, versions }) =>
 			`${verb} to ${to} (${pluralize(secrets, "secret")}, ${pluralize(versions, "version")})`;
 		const rows = [
@@ -153,7 +152,7 @@ export async function confirmTransfer(folder, /** @type {any[]} */ items, { isCo
 	const title = `${verb} ${isSingle ? items[0].name : pluralize(items.length, "item")}`;
 	await confirmPlan({ title, action: verb, field, value: isSingle ? items[0].path : folder.path, plan });
 	await batch.settle();
-	if (!isCopy) await resolveFailedMove(batch);
+	if (!isCopy) await resolveUncertainMoves(batch);
 	const done = [...batch.done.values()];
 	if (!done.length) return;
 	const count = sum(done, (row) => row.secrets);
@@ -193,20 +192,20 @@ async function requireSamePlan({ path, changes }, to) {
 
 // `sys/undo` names the secrets that were moved, but only `sys/move` may return them.
 async function planReturn(items, to) {
-	const bodies = [];
-	const addPlan = async (path) => bodies.push(await planUndo(path, to));
-	for (const { path } of items) await addPlan(path);
+	const bodies = await mapConcurrently(items, ({ path }) => planUndo(path, to));
 	const origins = new Map(bodies.flatMap(({ data }) => data.moves ?? []).map((row) => [row.path, row.original_path]));
-	const moves = [];
-	const problems = [];
-	for (const [path, origin] of origins) {
+	const outcomes = await mapConcurrently([...origins], async ([path, origin]) => {
 		try {
-			moves.push({ ...(await planMove(path, origin)), path, text: `Move back to ${origin}` });
-			if (!items.some((item) => isBelow(path, item.path))) await addPlan(path);
+			const move = { ...(await planMove(path, origin)), path, text: `Move back to ${origin}` };
+			return { move, body: items.some((item) => isBelow(path, item.path)) ? null : await planUndo(path, to) };
 		} catch (error) {
-			problems.push({ path, message: `It was moved from ${origin}, and cannot return: ${error.message}` });
+			if (error.retryAfterSeconds) throw error;
+			return { problem: { path, message: `It was moved from ${origin}, and cannot return: ${error.message}` } };
 		}
-	}
+	});
+	const moves = outcomes.flatMap(({ move }) => move ?? []);
+	const problems = outcomes.flatMap(({ problem }) => problem ?? []);
+	bodies.push(...outcomes.flatMap(({ body }) => body ?? []));
 	const plans = bodies.map(({ data }) => data);
 	return {
 		moves,
@@ -235,10 +234,13 @@ export function confirmReturn(/** @type {{path: string}[]} */ items, value = for
 			warnings.map((warning) => h("p", { class: "help" }, `Note: ${warning}.`)),
 		];
 		async function run() {
-			for (const shown of plans) await requireSamePlan(shown, to);
+			const checkedAt = Date.now();
+			await mapConcurrently(plans, (shown) => requireSamePlan(shown, to));
 			const returned = new Set(moves.map(({ path }) => path));
-			await createBatch().run(plans, async ({ path }) => {
-				for (const change of (await write("sys/undo", { path, to })).data.changes) returned.add(change.path);
+			await createBatch().run(plans, async (shown) => {
+				if (Date.now() - checkedAt > PLAN_AGE_MS_MAX) await requireSamePlan(shown, to);
+				const { data } = await write("sys/undo", { path: shown.path, to });
+				for (const change of data.changes) returned.add(change.path);
 			});
 			await createBatch().run(moves, (move) => write("sys/move", { from: move.from, to: move.to }));
 			announce(`Returned ${pluralize(returned.size, "secret")} to their earlier state.`);
@@ -263,12 +265,13 @@ async function readLatest({ api }) {
 // Return each secret with what the token may do, and with its current version if the token may read that.
 async function planDeletion(items) {
 	const secrets = [];
-	for (const item of items) {
+	await mapConcurrently(items, async (item) => {
 		const names = item.path.endsWith("/") ? await walkFolder(item, BATCH_SECRETS_MAX) : [""];
 		secrets.push(...names.map((name) => locate(item.mount, item.path + name)));
 		if (secrets.length > BATCH_SECRETS_MAX)
 			throw new Error(`Select at most ${pluralize(BATCH_SECRETS_MAX, "secret")}.`);
-	}
+	});
+	secrets.sort((a, b) => (a.path < b.path ? -1 : 1));
 	const can = await loadCapabilities(secrets.flatMap(({ api }) => [api.data, api.metadata, api.delete, api.undelete]));
 	async function inspect(secret) {
 		const isInspected = secret.isVersioned && can(secret.api.metadata, "read");
@@ -283,7 +286,7 @@ async function planDeletion(items) {
 			canUndo: version && can(secret.api.undelete, "update"),
 		};
 	}
-	return Promise.all(secrets.map(inspect));
+	return mapConcurrently(secrets, inspect);
 }
 
 function describeDeletion({ isDue, isProblem, isVersioned, version }) {
@@ -303,10 +306,10 @@ export async function confirmDeletion(folder, /** @type {any[]} */ items) {
 		: "This mount keeps no versions.";
 	const plan = () => [PlanTable(rows.map((row) => ({ ...row, text: describeDeletion(row) }))), h("p", null, effect)];
 	const batch = createBatch();
-	const changed = [];
+	const changed = new Set();
 	async function deleteUnchanged(row) {
 		const { version, isLive } = row.version ? await readLatest(row) : { version: 0, isLive: true };
-		if (version !== row.version || !(isLive || row === batch.failed)) changed.push(row);
+		if (version !== row.version || !(isLive || batch.uncertain.has(row.path))) changed.add(row);
 		// Naming the version protects one that is written right now.
 		else await (row.byVersion ? write(row.api.delete, { versions: [version] }) : remove(row.api.data));
 	}
@@ -314,18 +317,19 @@ export async function confirmDeletion(folder, /** @type {any[]} */ items) {
 	const run = () => batch.run(due, deleteUnchanged);
 	await confirmAction({ title: `Delete ${count}?`, text: plan(), action: "Delete", name, run });
 	await batch.settle();
-	if (!batch.done.size && !batch.failed) return;
-	const deleted = [...batch.done.values()].filter((row) => !changed.includes(row));
+	if (!batch.done.size && !batch.uncertain.size) return;
+	const deleted = [...batch.done.values()].filter((row) => !changed.has(row));
+	const skippedNames = due.filter((row) => changed.has(row)).map((row) => row.name);
+	const unfinished = due.find((row) => !batch.done.has(row.path));
 	const problems = [
-		changed.length > 0 &&
-			`Skipped, because someone changed it meanwhile: ${formatNames(changed.map((row) => row.name))}.`,
-		batch.failed && `The deletion stopped at ${batch.failed.name}.`,
+		changed.size > 0 && `Skipped, because someone changed it meanwhile: ${formatNames(skippedNames)}.`,
+		unfinished && `The deletion stopped at ${unfinished.name}.`,
 	];
 	reportBatch(folder, {
 		text: `Deleted ${pluralize(deleted.length, "secret")}.`,
 		problem: problems.filter(Boolean).join(" "),
 		effect: "Undo undeletes them.",
-		items: due.every((row) => row.canUndo) ? [...deleted, batch.failed].filter(Boolean) : null,
+		items: due.every((row) => row.canUndo) ? [...deleted, ...batch.uncertain.values()] : null,
 		revert: ({ api, version }) => write(api.undelete, { versions: [version] }),
 	});
 	reload();

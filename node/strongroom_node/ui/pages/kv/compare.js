@@ -20,7 +20,7 @@ const BADGES = { missing: ["warning", "Missing"], different: ["", "Different"], 
 
 const locateCell = ({ entry }, name) => locate(entry.mount, entry.path + name);
 
-export async function openCompare(_page, folder) {
+export async function openCompare({ signal }, folder) {
 	const [can, { keys }] = await Promise.all([loadFolderCapabilities(folder), list(folder.api.metadata)]);
 	const folders = keys.filter((name) => name.endsWith("/"));
 	const candidates = folders.length > 1 ? folders : keys.filter((name) => !name.endsWith("/"));
@@ -28,6 +28,7 @@ export async function openCompare(_page, folder) {
 	const environments = candidates.filter((name) => findStage(name) >= 0).sort((a, b) => findStage(a) - findStage(b));
 	const state = {
 		folder,
+		signal,
 		choices: [...new Set([...environments, ...candidates])].slice(0, CHOICES_MAX),
 		chosen: new Set(environments.length > 1 ? environments.slice(0, COLUMNS_MAX) : []),
 		loading: new Map(),
@@ -58,7 +59,8 @@ async function refresh(state) {
 	const names = state.choices.filter((name) => state.chosen.has(name));
 	state.latest = names;
 	if (names.length < 2) return;
-	for (const name of names) if (!state.loading.has(name)) state.loading.set(name, loadColumn(state.folder, name));
+	for (const name of names)
+		if (!state.loading.has(name)) state.loading.set(name, loadColumn(state.folder, name, state.signal));
 	const columns = await Promise.all(names.map((name) => state.loading.get(name)));
 	const rows = compareColumns(columns);
 	const can = await loadCapabilities(

@@ -1,6 +1,7 @@
 // The data of the Compare page: which entries of a folder are environments, and how their keys differ.
 
 import { loadCapabilities } from "../../api.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { isEqual } from "../../diff.js";
 import { locate, readSecret, walkFolder } from "./store.js";
 
@@ -25,9 +26,10 @@ export const findStage = (/** @type {string} */ name) => STAGES.findIndex((patte
  * may not read it. An entry that is a secret has the one name "".
  * @param {any} folder
  * @param {string} name
+ * @param {AbortSignal} signal
  * @returns {Promise<Column>}
  */
-export async function loadColumn(folder, name) {
+export async function loadColumn(folder, name, signal) {
 	const column = { name, entry: locate(folder.mount, folder.path + name), secrets: new Map(), error: "" };
 	try {
 		const names = name.endsWith("/") ? await walkFolder(column.entry, COLUMN_SECRETS_MAX) : [""];
@@ -35,7 +37,7 @@ export async function loadColumn(folder, name) {
 		const can = await loadCapabilities(secrets.map(({ api }) => api.data));
 		const load = async (secret) =>
 			can(secret.api.data, "read") ? ((await readSecret(secret))?.data ?? {}) : undefined;
-		column.secrets = new Map((await Promise.all(secrets.map(load))).map((data, index) => [names[index], data]));
+		column.secrets = new Map((await mapConcurrently(secrets, load, signal)).map((data, index) => [names[index], data]));
 	} catch (error) {
 		column.error = error.status === 403 ? `Your token may not read all of ${column.entry.path}.` : error.message;
 	}

@@ -4,6 +4,7 @@ import { list, loadCapabilities, remove, send, write } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
 import { Notice } from "../../components/basics.js";
 import { announce, offerUndo } from "../../components/status.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { pluralize } from "../../format.js";
 import { navigate } from "../../router.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
@@ -51,14 +52,16 @@ export async function loadPermissions({ api, isVersioned, mount }) {
 /** Return the relative names of all secrets below a folder. Throws if there are more than `limit`. */
 export async function walkFolder(folder, /** @type {number} */ limit) {
 	const names = [];
-	const prefixes = [""];
-	for (const prefix of prefixes) {
+	async function listSubfolders(prefix) {
 		const { keys } = await list(folder.api.metadata + prefix, { limit: limit + 1 });
-		for (const key of keys) (key.endsWith("/") ? prefixes : names).push(prefix + key);
+		const subfolders = [];
+		for (const key of keys) (key.endsWith("/") ? subfolders : names).push(prefix + key);
 		if (Math.max(names.length, keys.length) > limit)
 			throw new Error(`${folder.path} has more than ${pluralize(limit, "secret")}, which is the limit of this page.`);
+		return subfolders;
 	}
-	return names;
+	for (let level = [""]; level.length; ) level = (await mapConcurrently(level, listSubfolders)).flat();
+	return names.sort();
 }
 
 /** Return `{data, metadata}` of a version, or null. `data` is null if the version is deleted or destroyed. */

@@ -7,6 +7,7 @@ import { Empty, Page, Section, Time } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link, reload } from "../../router.js";
@@ -22,14 +23,13 @@ const DEFAULT_AGE_MS = 3_600_000;
 async function describeDeleted(folder, results, signal) {
 	const secrets = results.map((row) => ({ ...locate(folder.mount, row.path), version: row.version }));
 	const can = await loadCapabilities(secrets.flatMap(({ api }) => [api.metadata, api.undelete, api.delete]));
-	return Promise.all(
-		secrets.map(async (secret) => {
-			const metadata = can(secret.api.metadata, "read") && (await read(secret.api.metadata, {}, signal));
-			const details = metadata?.versions?.[secret.version] ?? {};
-			const canUndelete = can(secret.api.undelete, "update") && describeState(details) !== "destroyed";
-			return { ...secret, details, canUndelete, canDelete: can(secret.api.delete, "update") };
-		}),
-	);
+	async function describe(secret) {
+		const metadata = can(secret.api.metadata, "read") && (await read(secret.api.metadata, {}, signal));
+		const details = metadata?.versions?.[secret.version] ?? {};
+		const canUndelete = can(secret.api.undelete, "update") && describeState(details) !== "destroyed";
+		return { ...secret, details, canUndelete, canDelete: can(secret.api.delete, "update") };
+	}
+	return mapConcurrently(secrets, describe);
 }
 
 async function undeleteAll(folder, rows) {
@@ -50,9 +50,10 @@ async function undeleteAll(folder, rows) {
 // A table whose checked rows get one action.
 function SelectableTable(folder, options, action) {
 	const { rows, selection } = options;
+	const rowByPath = new Map(rows.map((row) => [row.path, row]));
 	return [
 		Table({ ...options, key: (row) => row.path, nameOf: (row) => row.path.slice(folder.path.length) }),
-		selection.size > 0 && SelectionBar(selection, (path) => rows.find((row) => row.path === path), [action]),
+		selection.size > 0 && SelectionBar(selection, (path) => rowByPath.get(path), [action]),
 	];
 }
 

@@ -2,6 +2,7 @@
 
 import { list, loadCapabilities, read, write } from "../../api.js";
 import { catalog } from "../../catalog.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { shortenUUIDs } from "../../format.js";
 import { GROUPS, getChoices } from "../../references.js";
 
@@ -13,7 +14,6 @@ const ALIASES = "identity/entity-alias/id/";
 const TYPES_NAMED_BY_ID = ["approle", "kubernetes", "ldap", "oidc", "jwt"];
 const PAGE_KEYS = 5000;
 const ROLES_MAX = 200; // read one by one to find the role of a service account
-const CONCURRENT_READS = 6; // as many as a browser sends to one server
 const MACHINE_TYPES = ["approle", "aws", "azure", "cert", "gcp", "kubernetes"];
 const GENERATED_NAME = /^entity_[0-9a-f]{8}(\.\w+)?$|^entity_[0-9a-f-]{36}$/;
 
@@ -92,12 +92,15 @@ export async function readLogin(id) {
 	for (const alias of entity?.aliases ?? []) {
 		const paths = await listLoginPaths(alias);
 		const can = await loadCapabilities(paths);
-		for (const path of paths.filter((candidate) => can(candidate, "read"))) {
-			const role = await read(path);
-			if (!role || !admitsAlias(role, alias)) continue;
+		let hasMatch = false;
+		const logins = await mapConcurrently(paths, async (path) => {
+			const role = !hasMatch && can(path, "read") && (await read(path));
+			if (!role || !admitsAlias(role, alias)) return null;
+			hasMatch = true;
 			const policies = [...(role.token_no_default_policy ? [] : ["default"]), ...(role.token_policies ?? [])];
 			return { path, policies: [...new Set(policies)] };
-		}
+		});
+		if (hasMatch) return logins.find(Boolean);
 	}
 	return { path: null, policies: ["default"] };
 }
@@ -125,14 +128,19 @@ export async function listUnlinkedUsers(entities, signal) {
 	const mounts = catalog.mounts.filter((mount) => mount.type === "userpass");
 	const can = await loadCapabilities(mounts.map(({ path }) => `${path}users/`));
 	const linked = new Set(entities.flatMap((entity) => entity.aliases.map(findUserPath)));
-	const users = [];
-	for (const { path, accessor, type } of mounts.filter((mount) => can(`${mount.path}users/`, "list"))) {
-		for (const { id: name } of await listAll(`${path}users/`, signal)) {
-			const alias = { name, mount_path: path, mount_accessor: accessor, mount_type: type };
-			if (!linked.has(findUserPath(alias))) users.push({ id: null, title: name, aliases: [alias] });
-		}
-	}
-	return users;
+	const listable = mounts.filter(({ path }) => can(`${path}users/`, "list"));
+	const aliases = await mapConcurrently(listable, async ({ path, accessor, type }) =>
+		(await listAll(`${path}users/`, signal)).map(({ id }) => ({
+			name: id,
+			mount_path: path,
+			mount_accessor: accessor,
+			mount_type: type,
+		})),
+	);
+	return aliases
+		.flat()
+		.filter((alias) => !linked.has(findUserPath(alias)))
+		.map((alias) => ({ id: null, title: alias.name, aliases: [alias] }));
 }
 
 /** @type {Source} */
@@ -179,10 +187,7 @@ export async function readGroups(ids, relation) {
 		const can = await loadCapabilities(level.map((id) => GROUP + id));
 		const readable = level.filter((id) => can(GROUP + id, "read"));
 		isComplete &&= readable.length === level.length;
-		for (let start = 0; start < readable.length; start += CONCURRENT_READS) {
-			const batch = readable.slice(start, start + CONCURRENT_READS);
-			groups.push(...(await Promise.all(batch.map((id) => read(GROUP + id)))).filter(Boolean));
-		}
+		groups.push(...(await mapConcurrently(readable, (id) => read(GROUP + id))).filter(Boolean));
 		level = [...new Set(groups.flatMap((group) => group[relation] ?? []))].filter((id) => !seen.has(id));
 	}
 	return { groups, isComplete };

@@ -30,7 +30,7 @@ const createTeamTable = () =>
 
 async function openList({ signal }) {
 	const [groups, can] = await Promise.all([listAll(GROUP, signal), loadCapabilities(["identity/group", `${GROUP}id`])]);
-	const teams = await loadTeams(groups);
+	const teams = await loadTeams(groups, signal);
 	const teamTable = createTeamTable();
 	const rows = groups.filter((group) => group.name && !parseTeamGroup(group)).sort((a, b) => compare(a.name, b.name));
 	const countMembers = (group) => group.num_member_entities;

@@ -4,6 +4,7 @@ import { Muted } from "../../components/basics.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Reference, References } from "../../components/picker.js";
 import { Table } from "../../components/table.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { GROUPS, getChoices, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { findStage } from "../kv/comparison.js";
@@ -12,6 +13,7 @@ import { describeMember, Member } from "./common.js";
 import { compare, GROUP, listAll, PEOPLE, readGroups } from "./directory.js";
 import { isApplicationPolicy, LEVELS, parseApplicationPolicy, parseTeamGroup, TeamWarning } from "./team_names.js";
 
+const ignoreUnlessRateLimited = (error) => (error.retryAfterSeconds ? Promise.reject(error) : null);
 const rankLevel = ({ level }) => Object.keys(LEVELS).indexOf(level);
 const compareEnvironments = (a, b) => findStage(a) - findStage(b) || compare(a, b);
 
@@ -32,19 +34,21 @@ function collectTeams(/** @type {any[]} */ groups) {
 }
 
 /** Return the teams among `groups`, and those that have only applications and so no group. */
-export async function loadTeams(/** @type {any[]} */ groups) {
+export async function loadTeams(/** @type {any[]} */ groups, /** @type {AbortSignal} */ signal) {
 	const teams = collectTeams(groups);
+	const namesWithGroups = new Set(teams.map(({ name }) => name));
 	await getChoices(POLICIES).loaded;
 	/** @type {any[]} */
 	const applications = getChoices(POLICIES)
 		.choices.map((/** @type {any} */ choice) => ({ ...choice, ...parseApplicationPolicy(choice.value) }))
-		.filter(({ team }) => team && !teams.some(({ name }) => name === team));
-	for (const [name, own] of Map.groupBy(applications, ({ team }) => team)) {
+		.filter(({ team }) => team && !namesWithGroups.has(team));
+	async function addTeam([name, own]) {
 		const [{ value, isDenied }] = own;
-		if (!isDenied && !isApplicationPolicy(value, await readText(value).catch(() => null))) continue;
+		if (!isDenied && !isApplicationPolicy(value, await readText(value).catch(ignoreUnlessRateLimited))) return;
 		const environments = [...new Set(own.map(({ environment }) => environment))].sort(compareEnvironments);
 		teams.push({ name, grants: [], environments });
 	}
+	await mapConcurrently([...Map.groupBy(applications, ({ team }) => team)], addTeam, signal);
 	return teams.sort((a, b) => compare(a.name, b.name));
 }
 

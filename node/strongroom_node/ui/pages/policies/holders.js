@@ -5,6 +5,7 @@ import { findMount } from "../../catalog.js";
 import { Icon, Notice } from "../../components/basics.js";
 import { Section } from "../../components/page.js";
 import { Table } from "../../components/table.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { pluralize } from "../../format.js";
 import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
@@ -36,11 +37,12 @@ export async function listHolderNames(name, exceptPath) {
 	if (!(await loadCapabilities([HOLDERS + name]))(HOLDERS + name, "read", "sudo")) return null;
 	const data = await read(HOLDERS + name, {}, null, PREVIEW);
 	if (!data) return null;
-	const names = [];
-	for (const holder of data.holders.filter(({ path }) => path !== exceptPath)) {
+	const holders = data.holders.filter(({ path }) => path !== exceptPath);
+	const descriptions = await mapConcurrently(holders, async (holder) => {
 		const kind = describeKind(holder).replace(/^./, (letter) => letter.toLowerCase());
-		if (await namesPolicy(holder, name)) names.push(`${holder.path.split("/").at(-1)} (${kind})`);
-	}
+		return (await namesPolicy(holder, name)) && `${holder.path.split("/").at(-1)} (${kind})`;
+	});
+	const names = descriptions.filter(Boolean);
 	const omitted = countOmitted(data);
 	return omitted ? [...names, pluralize(omitted, "other holder")] : names;
 }

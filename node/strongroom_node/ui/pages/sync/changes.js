@@ -1,11 +1,12 @@
 // The changes to a destination: adding, retrying and removing its secrets, and deleting it.
 
-import { send, write } from "../../api.js";
+import { OWN_WARNINGS, send, write } from "../../api.js";
 import { catalog, findMount } from "../../catalog.js";
 import { Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { SelectField, TextField } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { navigate } from "../../router.js";
@@ -13,8 +14,8 @@ import { DESTINATIONS, getState } from "./stores.js";
 
 /** @typedef {{name: string, path: string, secrets: any[], signal: AbortSignal, refresh: () => Promise<unknown>}} Target */
 
-const change = (target, action, { mount, secret_name: name }) =>
-	write(`${target.path}/associations/${action}`, { mount, secret_name: name });
+const change = (target, action, { mount, secret_name: name }, options) =>
+	write(`${target.path}/associations/${action}`, { mount, secret_name: name }, null, options);
 
 /** @param {Target} target */
 export function addSecret(target) {
@@ -41,7 +42,8 @@ export function addSecret(target) {
 /** @type {(target: Target, secrets: any[]) => Promise<void>} */
 export async function retrySecrets(target, secrets) {
 	try {
-		for (const secret of secrets) if (!target.signal.aborted) await change(target, "set", secret);
+		// Each secret's row shows its error. As a warning, each error would redraw all rows.
+		await mapConcurrently(secrets, (secret) => target.signal.aborted || change(target, "set", secret, OWN_WARNINGS));
 	} finally {
 		await target.refresh();
 	}

@@ -7,6 +7,7 @@ import { JobForm, TextField } from "../../components/job_form.js";
 import { Empty, Page } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
 import { Table } from "../../components/table.js";
+import { mapConcurrently } from "../../concurrency.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
@@ -37,7 +38,7 @@ const formatSearchText = (token) =>
 function scanTokens(signal, pageSize) {
 	async function step(after) {
 		const { keys } = await list(ACCESSORS, { after, limit: STEP_TOKENS }, signal);
-		const tokens = await Promise.all(keys.map((accessor) => lookUpAccessor(accessor, signal)));
+		const tokens = await mapConcurrently(keys, (accessor) => lookUpAccessor(accessor, signal));
 		return { items: tokens.filter(Boolean), next: keys.length === STEP_TOKENS ? keys.at(-1) : "" };
 	}
 	return startScan({ signal, pageSize, step });
