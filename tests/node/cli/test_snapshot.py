@@ -18,7 +18,7 @@ from support.fakes.vault import FakeVault
 from strongroom_cluster.archive.layout import ArchiveOrigin, ChecksumAuthenticator
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.membership import Members
-from strongroom_node.cli.archive import CorruptArchive, read_archive
+from strongroom_node.cli.backups.archive import CorruptArchive, read_archive
 from strongroom_node.cli.progress import CountingReader, format_bytes
 from strongroom_storage.backends.inmem import InmemBackend
 

@@ -1,1 +1,1 @@
-"""The logic of `operator backup`: a schedule's settings, and the assessment of its backups."""
+"""Backups: a schedule's settings, the assessment of its backups, and snapshot files."""

@@ -9,8 +9,8 @@ from strongroom_client.common.files import sync_directory
 from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.request import WARNING_HEADER
 from strongroom_client.sync_client import DryRun, iter_chunks
-from strongroom_node.cli.archive import CorruptArchive, SnapshotArchive, read_archive, read_meta
-from strongroom_node.cli.archive_keys import KeyCounter
+from strongroom_node.cli.backups.archive import CorruptArchive, SnapshotArchive, read_archive, read_meta
+from strongroom_node.cli.backups.archive_keys import KeyCounter
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed

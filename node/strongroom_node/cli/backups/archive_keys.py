@@ -2,7 +2,7 @@
 
 from importlib import import_module
 
-from strongroom_node.cli.archive import CorruptArchive
+from strongroom_node.cli.backups.archive import CorruptArchive
 
 
 class KeyCounter:
