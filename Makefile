@@ -244,14 +244,14 @@ fuzz: $(READY) ## Run the fuzzers, and Schemathesis against our OpenAPI document
 
 BENCH := PYTHONPATH=tests $(BIN)/python -m benchmarks
 
-BENCHMARKS_features := stalls move verify startup-check takeover handback recover catch-up import usage sync namespaces storages postgresql replication inline-auth broker
-BENCHMARKS_full := micro "compare --plan full" cost sizes workers storm failover scale "compare --plan certificates" \
-  authority databases agent templates client ui search plugins replication-cost log-archive $(BENCHMARKS_features)
+BENCHMARKS_features := stalls verify startup-check takeover handback recover catch-up usage sync namespaces storages postgresql replication inline-auth broker
+BENCHMARKS_full := micro "compare --plan full" cost sizes jobs workers storm failover scale "compare --plan certificates" \
+  authority databases agent templates client ui plugins replication-cost log-archive $(BENCHMARKS_features)
 BENCHMARKS = $(foreach name,$(or $(B),compare $(if $(ARGS),,workers)),$(or $(BENCHMARKS_$(name)),$(name)))
 
 # Runs each benchmark, even after one has missed a target, and fails at the end.
 .PHONY: bench
-bench: $(READY) ## Compare with OpenBao and Vault, or run other benchmarks: B="move verify", B=features or B=full
+bench: $(READY) ## Compare with OpenBao and Vault, or run other benchmarks: B="jobs report", B=features or B=full
 	@failed=; for name in $(BENCHMARKS); do $(BENCH) $$name $(ARGS) || failed="$$failed [$$name]"; done; \
 	  test -z "$$failed" || { echo "failed, or missed a target:$$failed"; exit 1; }
 

@@ -1,9 +1,11 @@
 """The rows of `sizes` that are not requests: the CLI's CPU time, and the memory of connections and of a node."""
 
 import os
+import resource
 import shutil
 import ssl
 import statistics
+import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -12,13 +14,11 @@ from support.samples.system_cas import write_system_cas
 
 from benchmarks import processes
 from benchmarks.macro import generator
-from benchmarks.macro.peers import BINARIES, OURS, THEIRS, Peer
+from benchmarks.macro.peers import BINARIES, Peer
 from benchmarks.macro.rounds import RequestsFailed
-from benchmarks.macro.run_command import measure_cpu_seconds
 from benchmarks.macro.workloads import ENCRYPT, encode_request
 
 CLI_ROUNDS = 7
-EXPORTED_SECRETS = 50
 CONNECTIONS = 400
 """Of each kind. Together they fit the usual limit of 1,024 open files."""
 MEMORY_KINDS = {"private": processes.anonymous_bytes, "resident": processes.resident_bytes}
@@ -30,9 +30,8 @@ def build_row(title: str, unit: str, costs: Mapping[str, float], target: float =
 
 
 def prepare_cli(peer: Peer) -> dict[str, str]:
-    """Write the secrets, and return an environment in which a copy of the system's CAs includes the server's."""
-    for number in range(EXPORTED_SECRETS):
-        peer.request("POST", f"kv/data/app/{number}", {"data": {"KEY": "x" * 40}})
+    """Write a secret, and return an environment in which a copy of the system's CAs includes the server's."""
+    peer.request("POST", "kv/data/app", {"data": {"KEY": "x" * 40}})
     bundle, system_directory, *_ = ssl.get_default_verify_paths()
     directory = peer.cluster.folder / "certs"
     shutil.copytree(system_directory, directory, symlinks=True, ignore=shutil.ignore_patterns("*.crt"))
@@ -46,18 +45,19 @@ def prepare_cli(peer: Peer) -> dict[str, str]:
     }
 
 
-def measure_cli(peers: Sequence[Peer]) -> Iterator[dict[str, Any]]:
-    """Yield the CPU time of each server's own CLI. OpenBao has no `kv export`."""
+def measure_get_ms(name: str, environment: Mapping[str, str]) -> float:
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    subprocess.run([BINARIES[name], "kv", "get", "kv/app"], env=environment, stdout=subprocess.DEVNULL, check=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime) * 1000
+
+
+def measure_cli(peers: Sequence[Peer]) -> dict[str, Any]:
+    """Return the row with the CPU time of each server's own CLI."""
     environments = {peer.name: prepare_cli(peer) for peer in peers}
-    commands = ((OURS, "kv get kv/app/0"), (THEIRS, "kv get kv/app/0"), (OURS, "kv export -yes kv/app export"))
-    samples = [
-        [measure_cpu_seconds(command.split(), environments[name], BINARIES[name]) for name, command in commands]
-        for _ in range(CLI_ROUNDS)
-    ]
-    our_get, their_get, export = (statistics.median(column) * 1000 for column in zip(*samples, strict=True))
-    yield build_row("`kv get` with the system's CAs", "ms", {OURS: our_get, THEIRS: their_get}, 1.1)
-    title = f"`kv export` of {EXPORTED_SECRETS} secrets, against three of OpenBao's `kv get`"
-    yield build_row(title, "ms", {OURS: export, THEIRS: 3 * their_get}, 1.0)
+    samples = [{name: measure_get_ms(name, environments[name]) for name in environments} for _ in range(CLI_ROUNDS)]
+    costs = {name: statistics.median(sample[name] for sample in samples) for name in environments}
+    return build_row("`kv get` with the system's CAs", "ms", costs, 1.1)
 
 
 def read_memory(peer: Peer) -> dict[str, int]:

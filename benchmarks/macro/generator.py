@@ -232,9 +232,11 @@ def run_open(callers: Callers, rate: float, count: int, tally: Tally) -> None:
         tally.bad["late"] = count - done
 
 
-def send_all(host: str, port: int, requests: Iterator[bytes], connections: int) -> Tally:
+def send_all(
+    host: str, port: int, requests: Iterator[bytes], connections: int, context: ssl.SSLContext | None = None
+) -> Tally:
     """Send every request once over `connections` connections, and return the tally."""
-    callers, tally = Callers(), Tally()
+    callers, tally = Callers(context), Tally()
     for _ in range(connections):
         callers.add(host, port, requests)
     while callers:

@@ -164,7 +164,7 @@ def main(arguments: Sequence[str]) -> int:
         progress.step("the CLI and idle connections")
         wait_until_settled(peers)
         idle_memory = list(footprint.measure_node_memory(peers, "Node before the requests"))
-        footprints = [*footprint.measure_cli(peers), *footprint.measure_connections(peers), *idle_memory]
+        footprints = [footprint.measure_cli(peers), *footprint.measure_connections(peers), *idle_memory]
         for point in points:
             progress.step(title := describe_point(point._asdict()))
             rows.append(row := measure_point(peers, point, options.rounds, options.seconds))

@@ -17,14 +17,27 @@ from support.harness.usage import pass_time
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures
-from benchmarks.macro.search import READ_P99_SECONDS_MAX, measure_reads
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.usage.rollup import DAY
 from strongroom_node.usage.totals import Caller, CounterKey, CounterTable, PathKind, Total
 
+READ_P99_SECONDS_MAX = 0.020
+READ_INTERVAL_SECONDS = 0.002
 PATHS_PER_CALLER = 40
 COUNTED_REQUESTS = 200_000
 POLICY = 'path "secret/data/*" { capabilities = ["read"] }\n'
+
+
+async def measure_reads(node, token: str, task: asyncio.Task[None]) -> list[float]:
+    """Return the latencies of reads while a task runs, from their scheduled start."""
+    latencies = []
+    while not task.done() or len(latencies) < 2:
+        due = time.perf_counter() + READ_INTERVAL_SECONDS
+        await asyncio.sleep(READ_INTERVAL_SECONDS)
+        await node.request("read", "secret/data/probe", token)
+        latencies.append(time.perf_counter() - due)
+    await task
+    return latencies
 
 
 async def store_days(node, callers: int, days: int) -> None:

@@ -10,6 +10,7 @@ from benchmarks.report.plots import draw
 from benchmarks.report.sections import Part, Plot, Section, Table, build_sections
 from benchmarks.report.summary import (
     build_headline,
+    build_job_summary,
     build_overload_summary,
     build_postgresql_summary,
     build_size_summary,
@@ -94,6 +95,8 @@ def main(arguments: Sequence[str]) -> int:
     text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in sections)
     DETAILS.write_text(f"# Benchmark results\n\n{INTRODUCTION}\n\n{text}\n")
     summary = [*build_summary(latest["cost"]), *build_size_summary(latest["sizes"])]
+    if "jobs" in latest:
+        summary += build_job_summary(latest["jobs"])
     if "overload" in latest:
         summary += build_overload_summary(latest["overload"])
     if "postgresql" in latest:

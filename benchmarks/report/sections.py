@@ -149,6 +149,18 @@ def report_sizes(result: Result) -> list[Part]:
 # --- the others --------------------------------------------------------------------------------------
 
 
+def report_jobs(result: Result) -> list[Part]:
+    lines = [["", "size", "other size", "its ms", "growth", "longest read, ms"]]
+    for row in result["rows"]:
+        cells = [f"{row['other_size']:,}", f"{row['other_ms']:,}", f"{row['growth']:.2f}", f"{row['stall_ms']:,}"]
+        lines.append([row["title"], row["size"], *cells])
+    text = (
+        "`docs/performance.md` has the costs at the first size, and the machine. Growth is the cost per item at the larger "
+        "size, divided by that at the smaller one. The longest read is another client's, during the job at its larger size."
+    )
+    return [text, Table(lines), *list_missed_targets(result)]
+
+
 def report_profile(result: Result) -> list[Part]:
     names = [row["workload"] for row in result["rows"]]
     steps = list(dict.fromkeys(step for row in result["rows"] for step in row["steps_us"]))
@@ -290,6 +302,7 @@ KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("compare", "Comparison with OpenBao", report_comparison),
     ("cost", "Cost from idle to saturated", report_cost),
     ("sizes", "Sizes and batches", report_sizes),
+    ("jobs", "Whole jobs", report_jobs),
     ("certificates", "PKI comparison with OpenBao", report_certificates),
     ("databases", "Dynamic database credentials", report_credentials),
     ("profile", "CPU profile", report_profile),

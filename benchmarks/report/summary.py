@@ -1,4 +1,4 @@
-"""The tables of the performance page and of the README, from `cost`, `sizes`, `overload` and `postgresql`."""
+"""The tables of the performance page and of the README, from `cost`, `sizes`, `jobs`, `overload` and `postgresql`."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
@@ -50,11 +50,13 @@ def list_costs(result: Result) -> Iterator[Cost]:
 
 def tabulate_costs(costs: Iterable[Cost], heading: str = "CPU time per request, or idle cost") -> Table:
     """Return the table of costs, which marks the rows in which OpenBao is cheaper."""
-    lines = [[heading, "Strongroom", "OpenBao", "Lead"]]
-    for cost in costs:
-        lead = round(cost.lead, 1)
-        lines.append([cost.title, cost.ours, cost.theirs, f"{lead}x" if lead >= 1 else f"**{lead}x, behind**"])
-    return Table(lines)
+    rows = ([cost.title, cost.ours, cost.theirs, format_lead(cost.lead)] for cost in costs)
+    return Table([[heading, "Strongroom", "OpenBao", "Lead"], *rows])
+
+
+def format_lead(ratio: float) -> str:
+    lead = round(ratio, 1)
+    return f"{lead}x" if lead >= 1 else f"**{lead}x, behind**"
 
 
 def tabulate_workers(result: Result) -> list[Part]:
@@ -98,6 +100,31 @@ def build_size_summary(result: Result) -> list[Part]:
         "## Sizes, batches, the CLI and memory",
         "![CPU time per request on one node, by the size of the value and of the batch](images/sizes.png)",
         tabulate_costs(list_size_costs(result), "One node: CPU time or memory"),
+        describe_conditions(result),
+    ]
+
+
+def build_job_summary(result: Result) -> list[Part]:
+    """Return the performance page's section on the benchmark `jobs`."""
+    shared = [["Job", "Size", "Strongroom", "OpenBao", "Lead"]]
+    bounded = [["Job", "Size", "Strongroom", "Compared with", "Its cost", "Lead"]]
+    for row in result["rows"]:
+        ours, theirs = (f"{row[name]:,} ms" for name in (OURS, THEIRS))
+        if row["bound"]:
+            bounded.append([row["title"], row["size"], ours, row["bound"], theirs, f"{row['lead']:.2f}x"])
+        else:
+            shared.append([row["title"], row["size"], ours, theirs, format_lead(row["lead"])])
+    return [
+        "## Whole jobs",
+        (
+            "Each side is one Raft node with TLS and a file audit device. A figure is the CPU time of the server and the "
+            "command together, or the wall time if the client is 20 ms away. "
+            '`make bench B="jobs report"` rewrites these tables, and [the results](../benchmarks/results/README.md#whole-jobs) '
+            "show how each job grows, and how long it delays another client."
+        ),
+        Table(shared),
+        "OpenBao lacks the following jobs. Each is compared with the nearest work that it can do, or with a lower bound.",
+        Table(bounded),
         describe_conditions(result),
     ]
 

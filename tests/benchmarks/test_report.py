@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from benchmarks.jobs import run as jobs
 from benchmarks.macro import cost, footprint, postgresql, sizes
 from benchmarks.macro.cases import AUDITED, PLANS, PRODUCTION
 from benchmarks.macro.rounds import build_row
@@ -11,6 +12,7 @@ from benchmarks.report.run import PAGE, README, as_markdown, replace_generated_p
 from benchmarks.report.sections import STALL_ROWS_SHOWN, build_sections, report_stalls
 from benchmarks.report.summary import (
     build_headline,
+    build_job_summary,
     build_overload_summary,
     build_postgresql_summary,
     build_size_summary,
@@ -127,6 +129,26 @@ def test_sizes_benchmark_lists_its_missed_targets():
         "Connection, private: 1.20x, wanted 1.8x",
         "Later, private: 120 MiB, wanted 105 MiB",
     ]
+
+
+def test_job_is_reported_with_its_lead_growth_stall_and_missed_targets():
+    compared = {"strongroom": [100, 900, 200], "openbao": [20, 90, 40]}
+    rows = [
+        jobs.build_row(jobs.JOBS["import"], compared, {"strongroom": [3000], "stall_ms": 251}),
+        jobs.build_row(jobs.JOBS["yaml"], compared | {"stall_ms": 250}, {"strongroom": [40]}),
+    ]
+    assert list(jobs.list_missed_targets(rows)) == [
+        "`kv import`: lead 0.2, wanted 0.22",
+        "`kv import`: growth 1.5, wanted 1.25",
+        "`kv import`: stall 251 ms, wanted 250 ms",
+        "`secrets list -format=yaml`: lead 0.2, wanted 1.1",
+    ]
+    result = build_result("bbbbbbb", rows=rows, method={})
+    page = replace_generated_part(PAGE.read_text(), build_job_summary(result))
+    assert "| `kv import` | 1,000 secrets | 200 ms | the same writes on eight connections | 40 ms | 0.20x |" in page
+    assert "| `secrets list -format=yaml` | 500 mounts | 200 ms | 40 ms | **0.2x, behind** |" in page
+    details = render(compare=build_comparison(), jobs=result)["Whole jobs"]
+    assert "| `secrets list -format=yaml` | 500 mounts | 50 | 40 | 0.50 | 250 |" in details
 
 
 def test_report_shows_costs_and_failovers_on_postgresql():
