@@ -2,6 +2,7 @@
 
 import json
 from contextlib import nullcontext
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -111,6 +112,28 @@ async def test_revocation_examines_only_the_related_entries(clock, monkeypatch, 
     assert len(examined) <= 2
     cache.evict(Eviction("all"))
     assert not cache._entries_by_identifier
+
+
+async def test_cached_orphan_token_is_renewed_but_not_served_after_its_cached_creator_is_revoked(clock):
+    cache = create_cache(clock)
+    await issue(cache, "auth/token/create-orphan", ORPHAN)
+    (orphan,) = cache.list_records()
+    creator = replace(orphan, key="creator", token="creator", creator="")
+    cache.restore([creator, replace(orphan, key="second", token="second", creator="creator")])
+    cache.evict(Eviction("token", "auto"))
+    assert cache.lookup("key") is None
+    cache.evict(Eviction("token", "creator"))
+    assert cache.lookup("second") is None
+    assert [record.token for record in cache.list_records()] == ["orphan", "second"]
+
+
+async def test_orphan_token_stays_cached_when_the_entry_of_its_creator_expires(clock):
+    cache = create_cache(clock)
+    await issue(cache, "auth/token/create-orphan", ORPHAN)
+    cache.restore([replace(cache.list_records()[0], key="creator", token="auto", creator="", ttl_seconds=1)])
+    clock.advance(1)
+    assert cache.lookup("creator") is None
+    assert [record.token for record in cache.list_records()] == ["orphan"]
 
 
 async def test_lease_is_not_served_at_the_moment_of_its_expiry(cache, clock):

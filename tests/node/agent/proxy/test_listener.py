@@ -26,6 +26,8 @@ from strongroom_node.agent.errors import AgentFailed
 from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import load_plan
 from strongroom_node.agent.proxy import connection, listener
+from strongroom_node.agent.proxy.messages import build_response
+from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 pytestmark = pytest.mark.integration
@@ -195,6 +197,22 @@ async def test_client_that_reads_no_response_is_disconnected(app, upstream):
         writer.write(b"GET /v1/a HTTP/1.1\r\nHost: a\r\n\r\nGET /v1/")
         await wait_until(lambda: writer.is_closing() or writer.write(b"a"), seconds=8)
         writer.close()
+
+
+async def test_pipelined_request_is_not_handled_after_the_connection_is_lost():
+    targets = []
+
+    async def handle(request, _cleanup):
+        targets.append(request.target)
+        writer.transport.abort()
+        return build_response(200)
+
+    ours, theirs = socket.socketpair()
+    with theirs:
+        theirs.sendall(message("GET", "/v1/a") + message("GET", "/v1/b"))
+        reader, writer = await asyncio.open_connection(sock=ours)
+        await connection.ClientConnection(reader, writer, ListenerConfig(), handle, {}).serve()
+    assert targets == ["/v1/a"]
 
 
 async def test_metrics_and_quit_are_handled_by_the_agent(app):
