@@ -21,6 +21,8 @@ const CHECK_INTERVAL_MS = 5000;
 const VERIFY_INTERVAL_MS = 15_000; // how long an idle tab shows what it has loaded after its token is revoked
 const REVOKED = "Your token has expired or was revoked.";
 let wasActive = false;
+/** The check of the token that the latest denial has started. */
+let verification = Promise.resolve();
 /** @type {() => {isDirty: () => boolean, draft?: object} | null} */
 let getPage = () => null;
 /** The edit that an expired login interrupted. It stays in memory only, and only the same person gets it back. */
@@ -105,6 +107,14 @@ async function verifyToken() {
 	clearAfterExpiry(REVOKED);
 }
 
+/** If the session has ended, as with a token's last use, add `text` to the login page's notice. Anyone can read that. */
+export async function reportIfLoggedOut(/** @type {string} */ text) {
+	await verification;
+	if (session.token) return;
+	session.notice = `${session.notice} ${text}`.trim();
+	redraw();
+}
+
 // A lookup would spend one of a token's limited uses. With a root token, the top bar's polling notices a revocation.
 function verifyIdleToken() {
 	if (session.token && !document.hidden && !isSealed() && !session.token.num_uses && !isRoot()) verifyToken();
@@ -173,7 +183,7 @@ export function startSession() {
 	events.addEventListener("error", (/** @type {CustomEvent} */ { detail: error }) => {
 		if (error.status === 503 && /sealed/.test(error.message)) refreshSeal().catch(() => {});
 		// A revoked token and a missing capability get the same response.
-		if (error.status === 403 && session.token) verifyToken();
+		if (error.status === 403 && session.token) verification = verifyToken();
 	});
 	for (const type of ["keydown", "pointerdown"]) addEventListener(type, () => (wasActive = true));
 	setInterval(checkExpiry, CHECK_INTERVAL_MS);

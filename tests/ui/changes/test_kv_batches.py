@@ -148,6 +148,24 @@ def test_token_with_limited_uses_sends_one_request_at_a_time(tab, api, count_req
     assert deletions == {"total": 14, "peak": 1}
 
 
+def test_login_page_says_how_far_a_deletion_got_before_its_token_ended(open_tab, api):
+    mount = create_secrets(api, "a", "b", "c")
+    token = api.write("auth/token/create", num_uses=1000)["auth"]["client_token"]
+    tab = open_tab()
+    tab.log_in(token)
+    expect(start_action(tab, f"{mount}/", "Delete", "a", "b", "c")).to_be_visible()
+
+    def revoke_first(route):
+        api.write("auth/token/revoke", token=token)
+        route.continue_()
+
+    tab.allow("status of 403")
+    tab.page.route(f"**/{mount}/delete/c", revoke_first)
+    tab.click("Delete")
+    tab.expect_text("was revoked. The action in progress has stopped, with at least 2 of 3 items done.")
+    assert list_live(api, mount, "a", "b", "c") == ["c"]
+
+
 def test_deletion_waits_for_a_rate_limit_and_then_checks_the_secret_again(open_tab, api, count_requests):
     mount = create_secrets(api, "a")
     tab = open_with_clock(open_tab, api)

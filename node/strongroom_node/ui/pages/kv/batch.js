@@ -4,6 +4,7 @@ import { announce, offerUndo } from "../../components/status.js";
 import { mapConcurrently } from "../../concurrency.js";
 import { formatNames } from "../../format.js";
 import { runJob } from "../../jobs.js";
+import { reportIfLoggedOut } from "../../session.js";
 
 /**
  * Create the progress of an action. `run(items, task)` skips the items in `done`, so calling it again continues.
@@ -39,6 +40,7 @@ export function createBatch() {
 			batch.markDone(item);
 		}
 		await mapConcurrently(remaining, runItem).catch((error) => {
+			reportIfLoggedOut(`The action in progress has stopped, with at least ${batch.done.size} of ${total} items done.`);
 			const doubt = batch.uncertain.size ? `, and possibly ${formatNames([...batch.uncertain.keys()].sort())}` : "";
 			const location = pathByError.has(error) ? `Stopped at ${pathByError.get(error)}: ` : "";
 			throw new Error(`${batch.done.size} of ${total} done${doubt}. ${location}${error.message}`);
