@@ -45,12 +45,13 @@ class Client:
         self.token = ""
         self.last_error = b""
 
-    def send(self, path, body=None):
+    def send(self, path, body=None, method=None):
         """POST a body, or GET without one. Return the response's bytes, or None for a 4xx status."""
         headers = {"X-Vault-Token": self.token} | ({"X-Vault-Wrap-TTL": "1h"} if path == "sys/wrapping/wrap" else {})
         content = None if body is None else json.dumps(body).encode()
+        request = urllib.request.Request(f"{self.address}/v1/{path}", content, headers, method=method)
         try:
-            with urllib.request.urlopen(urllib.request.Request(f"{self.address}/v1/{path}", content, headers)) as reply:
+            with urllib.request.urlopen(request) as reply:
                 return reply.read()
         except urllib.error.HTTPError as error:
             with error:
@@ -59,8 +60,8 @@ class Client:
                 self.last_error = error.read()
                 return None
 
-    def request(self, path, body=None):
-        content = self.send(path, body)
+    def request(self, path, body=None, method=None):
+        content = self.send(path, body, method)
         if content is None:
             raise SystemExit(f"the release rejected {path}: {self.last_error.decode()}")
         return json.loads(content or "{}")
@@ -98,7 +99,9 @@ def populate(client):
     later_paths += populate_people(client, ids["userpass"])
     later_paths += populate_external_group(client)
     later_paths += populate_public_certificate(client)
+    later_paths += populate_deletions(client)
     client.request("sys/wrapping/share", {"path": "two/data/app", "data": {"v": 2}, "ttl": "1h"})
+    client.request("sys/wrapping/share", {"data": {"v": 3}, "ttl": "1h"})
     client.request("sys/roll-lock", {"id": "abandoned", "ttl": "24h"})
     ciphertext = client.request("transit/encrypt/aes", {"plaintext": "b2xk"})["data"]["ciphertext"]
     return [
@@ -176,6 +179,18 @@ def populate_public_certificate(client):
         f"{mount}/role/web/order/{status['order_id']}/fetch-cert",
         f"{mount}/lookup/cert/{status['serial_number']}",
     ]
+
+
+def populate_deletions(client):
+    """Store a deleted user's tombstone, and each kind of entry of the trash. Return the paths that read them."""
+    client.request("auth/userpass/users/former", {"password": "pw-former-1"})
+    client.request("auth/userpass/login/former", {"password": "pw-former-1"})
+    client.request("auth/userpass/users/former", method="DELETE")
+    entries = {"mounts": {"type": "kv"}, "auth": {"type": "approle"}, "namespaces": {}}
+    for kind, body in entries.items():
+        client.request(f"sys/{kind}/deleted", body)
+        client.request(f"sys/{kind}/deleted", method="DELETE")
+    return [f"sys/trash/{kind}" for kind in entries]
 
 
 def log_in_with_role_id(client):
