@@ -4,14 +4,16 @@ The requests go out in groups, with one request on each connection. Other thread
 thread handles the responses once the whole group has them, so a prompt never overlaps another prompt or a request, and
 no request starts after a failure.
 
-The first item of a list goes alone. After a failure, a 429 or a prompt, all later items of the job do. So a folder that
-needs approval opens one approval request at a time, and a rate limit is exceeded by at most one group.
+The first item of a list goes alone. After a failure, a 429 or a prompt, all later items of the job do. So a rate limit
+is exceeded by at most one group, and a folder that needs approval opens one approval request at a time. If only later
+items need approval, one group can open several, and those of which the user is not told are withdrawn.
 """
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple, Self
+lazy from concurrent.futures import ThreadPoolExecutor  # takes 10 ms, which a small job would not regain
 
 from strongroom_client.errors import ClientError
 from strongroom_client.request import APPROVAL_HEADER, Query, Request
@@ -20,11 +22,8 @@ from strongroom_client.retry import DELAY_SECONDS_MIN, compute_retry_delay
 from strongroom_client.sync_client import DryRun, SyncClient
 from strongroom_node.cli.context import Context, translate_errors
 from strongroom_node.cli.errors import CommandFailed, RequestsAbandoned
-
-if TYPE_CHECKING:
-    from concurrent.futures import ThreadPoolExecutor
-
-    from strongroom_node.cli.progress import ProgressLine
+lazy from strongroom_node.cli.pending_request import withdraw_request
+lazy from strongroom_node.cli.progress import REDRAW_INTERVAL_SECONDS, ProgressLine
 
 CONNECTIONS_MAX: Final = 8
 """As many as `operator import` uses: enough to hide latency, and few enough not to delay a server's other clients."""
@@ -42,6 +41,8 @@ class Call(NamedTuple):
     body: Any = None
     query: Query | None = None
     not_found_ok: bool = False
+    check_before_retry: Callable[[], None] | None = None
+    """Runs after a wait for a rate limit, and raises CommandFailed if the request must not be sent any more."""
 
     def __repr__(self) -> str:
         """Omit the body, which holds secrets."""
@@ -62,8 +63,8 @@ class BulkClient:
         self._sender = self._cleanup.enter_context(client.keep_connections())
         self._threads: ThreadPoolExecutor | None = None
         # Concurrent requests would each send a push notification, or count as failed attempts with one passcode.
-        self._is_serial = "X-Vault-MFA" in dict(client.settings.headers)
-        self._unhandled: dict[int, tuple[Request, Response]] = {}
+        self.is_serial = "X-Vault-MFA" in dict(client.settings.headers)
+        self._unreported_approvals: list[tuple[str, Response]] = []
 
     def __enter__(self) -> Self:
         """Return this client."""
@@ -72,11 +73,8 @@ class BulkClient:
     def __exit__(self, *_error: object) -> None:
         """Withdraw the approval requests of which the user has not been told, and close the connections."""
         with self._cleanup:
-            for request, response in self._unhandled.values():
-                if response.get_header(APPROVAL_HEADER):
-                    from strongroom_node.cli.pending_request import withdraw_request
-
-                    withdraw_request(self._client, request.path, response)
+            for path, response in self._unreported_approvals:
+                withdraw_request(self._client, path, response)
 
     def split[Item](self, items: Sequence[Item], phase: str, unit: str) -> Iterator[Sequence[Item]]:
         """Yield the items in groups whose requests are sent together, and show the progress."""
@@ -85,7 +83,7 @@ class BulkClient:
         while start < len(items):
             if self._progress is not None:
                 self._progress.show_count(phase, start, unit, len(items))
-            end = start + (1 if self._is_serial or not start else group_size)
+            end = start + (1 if self.is_serial or not start else group_size)
             yield items[start:end]
             start = end
 
@@ -112,12 +110,16 @@ class BulkClient:
         results = self._send_together(requests)
         received_at = time.monotonic()
         irregular = [index for index, result in enumerate(results) if not _is_final(calls[index], result)]
-        self._is_serial |= bool(irregular)
-        self._unhandled = {
-            index: (requests[index], result) for index in irregular if isinstance(result := results[index], Response)
+        self.is_serial |= bool(irregular)
+        approvals = {
+            index: (requests[index].path, result)
+            for index in irregular
+            if isinstance(result := results[index], Response) and result.get_header(APPROVAL_HEADER)
         }
+        self._unreported_approvals += approvals.values()
         for index in sorted(range(len(calls)), key=irregular.__contains__):
-            self._unhandled.pop(index, None)
+            if index in approvals:
+                self._unreported_approvals.remove(approvals[index])
             try:
                 yield index, self._complete(calls[index], requests[index], results[index], received_at)
             except CommandFailed as error:
@@ -134,8 +136,6 @@ class BulkClient:
         if len(requests) < 2:
             return list(map(self._try_request, requests))
         if self._threads is None:
-            from concurrent.futures import ThreadPoolExecutor  # takes 10 ms, which a small job would not regain
-
             self._threads = ThreadPoolExecutor(CONNECTIONS_MAX)
             self._cleanup.callback(self._threads.shutdown, wait=False)
         try:
@@ -160,6 +160,8 @@ class BulkClient:
                 if retry_at > deadline:
                     break
                 time.sleep(max(retry_at - time.monotonic(), 0))
+                if call.check_before_retry is not None:
+                    call.check_before_retry()
                 result = self._sender.send(request)
                 received_at = time.monotonic()
             return self._client.complete(request, result, not_found_ok=call.not_found_ok)
@@ -175,8 +177,6 @@ def _is_final(call: Call, result: Response | ClientError) -> bool:
 @contextmanager
 def open_job(context: Context) -> Iterator[BulkClient]:
     """Yield a client with the command's settings that shows its progress. Raises CommandFailed."""
-    from strongroom_node.cli.progress import REDRAW_INTERVAL_SECONDS, ProgressLine
-
     with (
         ProgressLine(context.streams.stderr, delay_seconds=REDRAW_INTERVAL_SECONDS) as progress,
         BulkClient(context.create_client(), progress) as bulk,

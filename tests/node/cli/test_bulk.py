@@ -210,6 +210,37 @@ def test_unversioned_secret_that_changes_during_an_import_is_not_overwritten(vau
     assert vault.list_written() == NAMES[:9]
 
 
+@pytest.mark.parametrize(("method", "limited"), [("PUT", 3), ("GET", 5)], ids=["its write", "another check"])
+def test_unversioned_secret_that_changes_during_a_wait_is_not_overwritten(vault, strongroom, clock, method, limited):
+    def limit_next_group(*request):
+        if request == ("PUT", NAMES[8]):
+            vault.overrides[method, SECOND_GROUP[limited]] = [respond_with(429)]
+
+    vault.set_version(1)
+    vault.on_request = limit_next_group
+    clock.sleep = lambda _: vault.secrets.update({SECOND_GROUP[3]: {"other": "writer"}})
+    assert f"kv/app/{SECOND_GROUP[3]} was changed after it was read" in strongroom(*IMPORT).err
+    assert vault.secrets[SECOND_GROUP[3]] == {"other": "writer"}
+
+
+@pytest.mark.parametrize("method", ["PUT", "GET"])
+def test_unversioned_import_completes_after_a_wait(vault, strongroom, clock, method):
+    def limit_next_group(*request):
+        if request == ("PUT", NAMES[8]):
+            vault.overrides = {(method, name): [respond_with(429)] for name in SECOND_GROUP}
+
+    vault.set_version(1)
+    vault.on_request = limit_next_group
+    assert "Wrote 65 secrets" in strongroom(*IMPORT).out
+    assert (vault.list_written(), clock.now) == (NAMES, 1)
+
+
+def test_secret_with_another_version_is_reported_as_changed(vault, strongroom):
+    mismatch = {"errors": ["check-and-set parameter did not match the current version"]}
+    vault.overrides["PUT", SECOND_GROUP[3]] = [respond_with(400, mismatch)]
+    assert f"kv/app/{SECOND_GROUP[3]} was changed after it was read" in strongroom(*IMPORT).err
+
+
 @pytest.mark.parametrize(("headers", "seconds"), [({"Retry-After": "7"}, 7), ({}, 1)], ids=["ours", "vault"])
 def test_rate_limit_is_waited_out_once_and_ends_the_concurrency(
     vault, strongroom, clock, group_sizes, headers, seconds

@@ -1,6 +1,7 @@
 """Reading and writing of whole secrets and folders, in both versions of KV."""
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from strongroom_client.request import Query
@@ -97,12 +98,11 @@ def write_secrets(bulk: BulkClient, writes: Sequence[SecretWrite]) -> Iterator[S
     KV version 1 has no check-and-set, so each secret is read again just before its write.
     """
     for group in bulk.split(writes, "Writing", "secrets"):
-        unversioned = [write for write in group if write.kv.version != 2]
-        responses = bulk.call_group([_build_read(write.kv) for write in unversioned])
-        for write, response in zip(unversioned, responses, strict=True):
-            if compare_keys(write.previous.data or {}, _parse_secret(write.kv, response).data or {}):
-                raise WriteConflict(write.kv)
-        for index, result in bulk.try_group(list(map(_build_write, group))):
+        _require_unchanged(bulk, group)
+        if bulk.is_serial and len(group) > 1:  # a wait or a prompt has outdated the group's other checks
+            yield from write_secrets(bulk, group)
+            continue
+        for index, result in bulk.try_group([_build_write(bulk, write) for write in group]):
             if not isinstance(result, CommandFailed):
                 yield group[index]
             elif "check-and-set parameter did not match" in str(result):
@@ -111,10 +111,19 @@ def write_secrets(bulk: BulkClient, writes: Sequence[SecretWrite]) -> Iterator[S
                 raise result
 
 
-def _build_write(write: SecretWrite) -> Call:
+def _require_unchanged(bulk: BulkClient, writes: Sequence[SecretWrite]) -> None:
+    unversioned = [write for write in writes if write.kv.version != 2]
+    responses = bulk.call_group([_build_read(write.kv) for write in unversioned])
+    for write, response in zip(unversioned, responses, strict=True):
+        if compare_keys(write.previous.data or {}, _parse_secret(write.kv, response).data or {}):
+            raise WriteConflict(write.kv)
+
+
+def _build_write(bulk: BulkClient, write: SecretWrite) -> Call:
     path = build_data_path(write.kv)
     body = {"data": write.data, "options": {"cas": write.previous.version}} if write.kv.version == 2 else write.data
-    return Call(f"Error writing data to {escape_controls(path)}", "PUT", path, body)
+    check = partial(_require_unchanged, bulk, [write])
+    return Call(f"Error writing data to {escape_controls(path)}", "PUT", path, body, check_before_retry=check)
 
 
 def list_folder(bulk: BulkClient, folder: KVPath) -> list[str]:
