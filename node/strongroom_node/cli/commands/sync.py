@@ -116,14 +116,11 @@ def _send_changes(
     with open_job(context) as bulk:
         for group in bulk.split(secrets, "Syncing" if action == "set" else "Removing", "secrets"):
             calls = [Call(f"Error {verb} {_format_secret(secret)}", "PUT", path, secret) for secret in group]
-            group_results = {}
-            is_stopped = False
-            for index, result in bulk.try_group(calls):
-                group_results[index] = result
-                if is_stopped := isinstance(result, CommandFailed) and result.status not in {400, 403}:
-                    break
-            results += [(group[index], group_results[index]) for index in sorted(group_results)]
-            if is_stopped:
+            group_results = dict(bulk.try_group(calls))
+            results += [(secret, group_results[index]) for index, secret in enumerate(group)]
+            if any(
+                isinstance(each, CommandFailed) and each.status not in {400, 403} for each in group_results.values()
+            ):
                 break
     return results
 
