@@ -133,7 +133,7 @@ class Layer:
 
     async def close(self, read_timeout_seconds: float) -> None:
         """Revoke every lease, including that of a read in flight if it completes in time."""
-        if self._read_task is not None:
+        if self._read_task is not None and not self._services.reader.find_mount(self._source).is_kv:
             with contextlib.suppress(CommandFailed, ClientError, TimeoutError):
                 await asyncio.wait_for(self._read_task, read_timeout_seconds)
         await self.revoke(self._lease_ids)

@@ -1,5 +1,6 @@
 """`run` as a process, against an in-process node. Leases come from a fake, whose requests can be inspected."""
 
+import asyncio
 import json
 import os
 import pty
@@ -9,11 +10,16 @@ import sys
 import threading
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from support.harness.clients.threaded_node import running_threaded_node
 from support.harness.polling import wait_for
 from support.servers.server import BINARY
+
+from strongroom_node.cli.launcher.layers import Layer, LayerServices
+from strongroom_node.cli.launcher.reader import Reading, SourceMount
+from strongroom_node.cli.launcher.variables import parse_source
 
 pytestmark = pytest.mark.integration
 
@@ -189,6 +195,25 @@ def test_watch_restarts_for_a_new_secret_in_a_folder_but_not_for_a_reserved_key(
         assert read_state(first_pid) == "Z"
         process.communicate("\n")
         assert process.returncode == 0
+
+
+async def test_exit_does_not_wait_for_the_read_of_a_kv_source():
+    released = threading.Event()
+    reader = SimpleNamespace(
+        find_mount=lambda _: SourceMount("kv/", is_kv=True, is_versioned=True),
+        read=lambda _: released.wait(30) and Reading({}, []),
+    )
+    layer = Layer(parse_source("kv/a"), LayerServices(reader, None, None, None, print, print))
+    load = asyncio.create_task(layer.load())
+    await asyncio.sleep(0)
+    close = asyncio.create_task(layer.close(600))
+    try:
+        await asyncio.wait([close], timeout=20)
+        assert close.done()
+    finally:
+        load.cancel()
+        released.set()
+        await asyncio.wait([load, close, layer._read_task])
 
 
 def test_lease_is_revoked_after_the_program_exits(leases, run):
