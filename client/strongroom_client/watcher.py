@@ -156,9 +156,11 @@ class _WatchBatch:
         self._failures = 0
 
     def add(self, entry: WatchEntry) -> None:
+        # A listing is never deferred: a cache needs it at once, to keep the 404 of a deleted secret that it names.
+        is_secret = not entry.is_lease and not entry.name.endswith("/")
         if self._paused_until > self._clock.monotonic():
             entry.fall_back()
-        elif self._tracks_access and not entry.is_lease and len(self.entries) > IMMEDIATE_ENTRIES_MAX:
+        elif self._tracks_access and is_secret and len(self.entries) > IMMEDIATE_ENTRIES_MAX:
             entry.is_deferred = True
             self._has_deferred_entries.set()
         else:

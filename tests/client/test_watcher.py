@@ -184,6 +184,7 @@ async def test_further_paths_of_a_cache_join_a_large_watch_together(scripted, se
     await wait_until(lambda: b.is_open and c.is_open)
     assert ["".join(request.json["paths"]) for request in scripted.requests] == ["a", "a", "abc", "abc"]
     assert not watcher.watch_lease("lease").is_deferred
+    assert not watcher.watch_path("folder/").is_deferred
 
 
 async def test_a_disabled_watcher_only_polls(scripted, session, clock, start):
