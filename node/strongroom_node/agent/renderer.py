@@ -143,7 +143,7 @@ class Renderer:
             self._publish_staleness(job)
 
     def _evaluate(self, job: TemplateJob) -> None:
-        rounds = job.missing
+        discovery_rounds = job.missing
         job.missing = {}
         job.result = None
         inputs = EvaluationInputs(self._environ, self._runtime.clock.time(), secrets.randbelow)
@@ -175,7 +175,9 @@ class Renderer:
                 )
             else:
                 self._set_dependencies(job, job.dependencies.union(result.used))
-                job.missing = {dependency: rounds.get(dependency, job.discovery_round) for dependency in result.missing}
+                job.missing = {
+                    dependency: discovery_rounds.get(dependency, job.discovery_round) for dependency in result.missing
+                }
             return
         self._set_dependencies(job, frozenset(result.used))
         job.discovery_round = 0

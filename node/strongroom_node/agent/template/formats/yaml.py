@@ -36,8 +36,6 @@ from strongroom_node.gotemplate.values import (
     to_bytes,
 )
 
-_DUMPER: Final = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
-_LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _TAG_PREFIX: Final = "tag:yaml.org,2002:"
 _BINARY_LINE_CHARACTERS: Final = 70
 _KEYWORD_VALUES: Final[dict[str, object]] = {
@@ -112,7 +110,7 @@ def encode_yaml(value: Any) -> str:
         yaml.DocumentEndEvent(explicit=False),
         yaml.StreamEndEvent(),
     ]
-    text: str = yaml.emit(events, Dumper=_DUMPER, allow_unicode=True, width=80)
+    text: str = yaml.emit(events, Dumper=yaml.CSafeDumper, allow_unicode=True, width=80)
     return text.removesuffix("\n...\n")
 
 
@@ -166,7 +164,7 @@ def _build_string_event(text: str) -> yaml.ScalarEvent:
 def parse_yaml(text: str) -> Any:
     """Parse the first document. Raises FunctionError, whose message quotes nothing of the text."""
     try:
-        return _Reader(yaml.parse(to_bytes(text), Loader=_LOADER)).read_document()
+        return _Reader(yaml.parse(to_bytes(text), Loader=yaml.CSafeLoader)).read_document()
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         raise FunctionError(f"yaml: line {line}: invalid syntax") from None
