@@ -2,6 +2,7 @@
 
 import { loadCapabilities, PREVIEW, read, remove } from "../../api.js";
 import { Button } from "../../components/basics.js";
+import { createBatch } from "../../components/batch.js";
 import { confirmAction } from "../../components/dialog.js";
 import { openNameList } from "../../components/name_list.js";
 import { Empty, Page } from "../../components/page.js";
@@ -13,7 +14,6 @@ import { fillTemplate } from "../../openapi.js";
 import { NAME_KEYS, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
-import { createBatch } from "../kv/batch.js";
 import {
 	buildCrumbs,
 	canCreate,

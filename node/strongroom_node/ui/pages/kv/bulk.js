@@ -3,6 +3,7 @@
 import { loadCapabilities, OWN_WARNINGS, read, remove, write } from "../../api.js";
 import { findMount } from "../../catalog.js";
 import { Button, Field, focus, Notice } from "../../components/basics.js";
+import { createBatch, reportBatch } from "../../components/batch.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
@@ -11,7 +12,6 @@ import { isEqual } from "../../diff.js";
 import { formatNames, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
-import { createBatch, reportBatch } from "./batch.js";
 import { describeState, locate, walkFolder } from "./store.js";
 
 const PLAN_ROWS_MAX = 100;

@@ -2,6 +2,7 @@
 
 import { loadCapabilities, OWN_WARNINGS, read, remove, write } from "../../api.js";
 import { Button, Field, Icon, Muted, Notice } from "../../components/basics.js";
+import { createBatch, reportBatch } from "../../components/batch.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
@@ -12,7 +13,6 @@ import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link, reload } from "../../router.js";
 import { Author } from "../people/caller.js";
-import { createBatch, reportBatch } from "./batch.js";
 import { confirmReturn, describeChange, formatLocalTime } from "./bulk.js";
 import { describeFolderHeader, loadFolderCapabilities, SelectionBar } from "./folder.js";
 import { describeState, loadPermissions, locate, undeleteVersion } from "./store.js";

@@ -1,10 +1,10 @@
 // Apply an action to several items. Each is its own transaction, so the action can stop halfway, continue and be undone.
 
-import { announce, offerUndo } from "../../components/status.js";
-import { mapConcurrently } from "../../concurrency.js";
-import { formatNames } from "../../format.js";
-import { runJob } from "../../jobs.js";
-import { reportIfLoggedOut } from "../../session.js";
+import { mapConcurrently } from "../concurrency.js";
+import { formatNames } from "../format.js";
+import { runJob } from "../jobs.js";
+import { reportIfLoggedOut } from "../session.js";
+import { announce, offerUndo } from "./status.js";
 
 /**
  * Create the progress of an action. `run(items, task)` skips the items in `done`, so calling it again continues.
