@@ -31,7 +31,7 @@ export async function mapConcurrently(items, task, signal) {
 	const owner = login;
 	const namespace = currentNamespace();
 	const results = [];
-	async function work(indexes, errors) {
+	async function runTasksUntilFailure(indexes, errors) {
 		for (const index of indexes) {
 			try {
 				signal?.throwIfAborted();
@@ -48,7 +48,7 @@ export async function mapConcurrently(items, task, signal) {
 	for (let workerCount = owner.concurrency, backoff = 0; ; workerCount = 1) {
 		const errors = [];
 		const indexes = pending.values(); // shared by the workers
-		await Promise.all(Array.from({ length: workerCount }, () => work(indexes, errors)));
+		await Promise.all(Array.from({ length: workerCount }, () => runTasksUntilFailure(indexes, errors)));
 		if (!errors.length) return results;
 		const remaining = pending.filter((index) => !(index in results));
 		// `Retry-After` covers one request, and a task may need several.
