@@ -119,16 +119,18 @@ class SyncClient:
             self._keep_alive_pool = None
             pool.close()
 
-    @contextlib.contextmanager
-    def keep_connections(self) -> Iterator[SyncClient]:
-        """Yield a copy for many requests, also on several threads. It reuses connections even for writes.
+    def with_kept_connections(self) -> SyncClient:
+        """Create a client for many requests, also on several threads, that reuses connections even for writes.
 
-        The copy takes over this client's idle connections.
+        It takes over this client's idle connections. The caller must call its `close_connections`.
         """
         pool = ConnectionPool(float("inf"), self._pool.tls_contexts, reuses_for_writes=True)
         pool.take_over(self._pool)
-        with contextlib.closing(pool):
-            yield self._copy(self.settings._replace(address=self._endpoint.address.geturl()), self._token, pool)
+        return self._copy(self.settings._replace(address=self._endpoint.address.geturl()), self._token, pool)
+
+    def close_connections(self) -> None:
+        """Close the idle connections, and each busy one once its response has arrived."""
+        self._pool.close()
 
     def call(
         self,

@@ -11,7 +11,7 @@ items need approval, one group can open several, and those of which the user is 
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from typing import Any, Final, NamedTuple, Self
 lazy from concurrent.futures import ThreadPoolExecutor  # takes 10 ms, which a small job would not regain
 
@@ -59,8 +59,7 @@ class BulkClient:
     def __init__(self, client: SyncClient, progress: ProgressLine | None = None) -> None:
         self._client = client
         self._progress = progress
-        self._cleanup = ExitStack()
-        self._sender = self._cleanup.enter_context(client.keep_connections())
+        self._sender = client.with_kept_connections()
         self._threads: ThreadPoolExecutor | None = None
         # Concurrent requests would each send a push notification, or count as failed attempts with one passcode.
         self.is_serial = "X-Vault-MFA" in dict(client.settings.headers)
@@ -71,10 +70,12 @@ class BulkClient:
         return self
 
     def __exit__(self, *_error: object) -> None:
-        """Withdraw the approval requests of which the user has not been told, and close the connections."""
-        with self._cleanup:
-            for path, response in self._unreported_approvals:
-                withdraw_request(self._client, path, response)
+        """Close the connections, and withdraw the approval requests of which the user has not been told."""
+        self._sender.close_connections()
+        if self._threads is not None:
+            self._threads.shutdown(wait=False)
+        for path, response in self._unreported_approvals:
+            withdraw_request(self._client, path, response)
 
     def split[Item](self, items: Sequence[Item], phase: str, unit: str) -> Iterator[Sequence[Item]]:
         """Yield the items in groups whose requests are sent together, and show the progress."""
@@ -135,9 +136,7 @@ class BulkClient:
     def _send_together(self, requests: Sequence[Request]) -> list[Response | ClientError]:
         if len(requests) < 2:
             return list(map(self._try_request, requests))
-        if self._threads is None:
-            self._threads = ThreadPoolExecutor(CONNECTIONS_MAX)
-            self._cleanup.callback(self._threads.shutdown, wait=False)
+        self._threads = self._threads or ThreadPoolExecutor(CONNECTIONS_MAX)
         try:
             return list(self._threads.map(self._try_request, requests))
         except KeyboardInterrupt:
