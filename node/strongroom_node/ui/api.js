@@ -1,6 +1,7 @@
 // Every request to the server, its errors and its warnings.
 
 import { mapConcurrently } from "./concurrency.js";
+import { getJobContext } from "./jobs.js";
 import { currentNamespace, encodePath } from "./router.js";
 import { addWarnings } from "./warnings.js";
 
@@ -86,7 +87,8 @@ export function formatURL({ method, path, query }) {
  * page says itself. A response without a body has all its warnings in one text.
  */
 export async function send(request) {
-	const namespace = request.namespace ?? currentNamespace();
+	// The route names another namespace a moment before the shell can hold the switch back.
+	const namespace = request.namespace ?? findJobContext(request)?.namespace ?? currentNamespace();
 	const prompts = !request.isPreview && approvalHandler?.(request);
 	async function attempt(options) {
 		const { response, text, file } = await transmit({ ...request, namespace, ...options });
@@ -124,6 +126,9 @@ export async function send(request) {
 	return result;
 }
 
+// A request with a token of its own, such as a login or a withdrawal, does not belong to the current login.
+const findJobContext = (request) => (request.token === undefined ? getJobContext() : null);
+
 const findFactorHints = (error) => error.status === 403 && error.message.match(MFA_REQUIRED)?.[1].split(",");
 
 function reportWarnings(request, body) {
@@ -155,7 +160,8 @@ const isJSON = (response) => response.headers.get("Content-Type")?.includes("jso
 const isReadRequest = ({ method }) => method === "GET" || method === "LIST";
 
 async function transmit(request) {
-	const { method, path, body, signal } = request;
+	const { method, path, body } = request;
+	const signal = AbortSignal.any([request.signal, findJobContext(request)?.signal].filter(Boolean));
 	// The browser would resolve these segments, and send the request to another path.
 	if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new APIError(400, "A path cannot have . or .. as a segment.", request);
 	const isRead = isReadRequest(request);
@@ -178,12 +184,12 @@ async function transmit(request) {
 			body: isUpload ? body : body && JSON.stringify(body),
 			redirect: isUpload ? "manual" : "follow",
 			keepalive: request.keepalive,
-			signal: AbortSignal.any([AbortSignal.timeout(request.timeoutMs ?? TIMEOUT_MS), signal].filter(Boolean)),
+			signal: AbortSignal.any([AbortSignal.timeout(request.timeoutMs ?? TIMEOUT_MS), signal]),
 		});
 		if (request.isBinary && response.ok && !isJSON(response)) return { response, file: await response.blob() };
 		return { response, text: await response.text() };
 	} catch (error) {
-		if (signal?.aborted) throw error;
+		if (signal.aborted) throw error;
 		const outcome = isRead ? "" : " The request may or may not have been applied.";
 		throw new APIError(0, `The server is unreachable.${outcome}`, request);
 	}
@@ -208,12 +214,7 @@ function decodeResponse(request, response, text) {
 }
 
 /** Return the `data` of a path, or null if it does not exist. See `send` for the options. */
-export async function read(
-	path,
-	query,
-	signal,
-	{ isPreview = false, ownWarnings = null, namespace = currentNamespace() } = {},
-) {
+export async function read(path, query, signal, { isPreview = false, ownWarnings = null, namespace = null } = {}) {
 	const body = await send({ method: "GET", path, query, signal, isPreview, ownWarnings, namespace });
 	return body && (body.data ?? body);
 }

@@ -1,6 +1,7 @@
 // The entry point: show the login, and load the rest of the UI only afterwards.
 
 import { events } from "./api.js";
+import { waitForJobs } from "./jobs.js";
 import { openLogin } from "./pages/login.js";
 import { captureInvitation } from "./pages/mfa/invitation.js";
 import { needsSecondaryScreen } from "./pages/sites/role.js";
@@ -38,6 +39,7 @@ async function switchScreen() {
 	if (hadSession) view = () => null;
 	hadSession = Boolean(session.token);
 	redraw();
+	await waitForJobs();
 	const opened = await openScreen(signal);
 	if (!signal.aborted) view = opened;
 	redraw();

@@ -1,18 +1,27 @@
 // Send the requests for many items, several at a time.
 
-import { currentNamespace } from "./router.js";
+import { getJobContext } from "./jobs.js";
 
 const CONNECTIONS_MAX = 6; // as many as a browser opens to one server
 const RETRY_DELAY_SECONDS_MAX = 60; // with a longer one, the page would seem to hang
 
-let login = { concurrency: CONNECTIONS_MAX };
+let concurrency = CONNECTIONS_MAX;
 
 /**
- * End the work of the previous login, and adapt to the `token` of the next one, which is the result of lookup-self.
+ * Adapt to the `token` of a new login, which is the result of lookup-self.
  * The last of a token's limited uses revokes it, so no other request may be in flight then.
  * @param {{num_uses: number} | null} token
  */
-export const resetConcurrency = (token) => (login = { concurrency: token?.num_uses ? 1 : CONNECTIONS_MAX });
+export const resetConcurrency = (token) => (concurrency = token?.num_uses ? 1 : CONNECTIONS_MAX);
+
+/** Resolve after a delay, or once `signal` aborts. */
+function sleep(seconds, signal) {
+	const { promise, resolve } = Promise.withResolvers();
+	setTimeout(resolve, seconds * 1000);
+	signal?.addEventListener("abort", resolve);
+	if (signal?.aborted) resolve();
+	return promise.finally(() => signal?.removeEventListener("abort", resolve));
+}
 
 /**
  * Return the result of `task` for each item, in the order of `items`. No task starts after a failure, once `signal` has
@@ -28,14 +37,13 @@ export const resetConcurrency = (token) => (login = { concurrency: token?.num_us
  * @returns {Promise<Result[]>}
  */
 export async function mapConcurrently(items, task, signal) {
-	const owner = login;
-	const namespace = currentNamespace();
+	const context = getJobContext();
 	const results = [];
 	async function runTasksUntilFailure(indexes, errors) {
 		for (const index of indexes) {
 			try {
 				signal?.throwIfAborted();
-				if (login !== owner || currentNamespace() !== namespace)
+				if (getJobContext() !== context || context?.signal.aborted)
 					throw new Error("The login or the namespace has changed.");
 				results[index] = await task(items[index]);
 			} catch (error) {
@@ -45,7 +53,7 @@ export async function mapConcurrently(items, task, signal) {
 		}
 	}
 	let pending = [...items.keys()];
-	for (let workerCount = owner.concurrency, backoff = 0; ; workerCount = 1) {
+	for (let workerCount = concurrency, backoff = 0; ; workerCount = 1) {
 		const errors = [];
 		const indexes = pending.values(); // shared by the workers
 		await Promise.all(Array.from({ length: workerCount }, () => runTasksUntilFailure(indexes, errors)));
@@ -57,6 +65,6 @@ export async function mapConcurrently(items, task, signal) {
 		const delays = errors.map((error) => (error.retryAfterSeconds || Infinity) * backoff);
 		const delaySeconds = Math.max(...delays);
 		if (delaySeconds > RETRY_DELAY_SECONDS_MAX) throw errors[delays.indexOf(delaySeconds)];
-		await new Promise((resolve) => setTimeout(resolve, delaySeconds * 1000));
+		await sleep(delaySeconds, context?.signal);
 	}
 }

@@ -1,6 +1,8 @@
 // A small virtual DOM. Views are functions of plain state, and the whole page is redrawn after every event.
 // Strings only ever become text nodes or attribute values, so nothing that users write is parsed as markup.
 
+import { addJob } from "./jobs.js";
+
 /** @typedef {{tag: string, props: Record<string, any>, children: Content[]}} Description */
 /** @typedef {Description | string | number | boolean | null | undefined | unknown[]} Content */
 
@@ -114,5 +116,7 @@ function dispatch(event) {
 	const result = rendered.get(event.currentTarget).props[`on${event.type}`]?.(event);
 	if (precedesChange(event)) setTimeout(redraw);
 	else redraw();
-	if (result instanceof Promise) result.finally(redraw);
+	if (!(result instanceof Promise)) return;
+	addJob(result);
+	result.finally(redraw);
 }

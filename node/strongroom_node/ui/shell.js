@@ -11,8 +11,8 @@ import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
 import {
 	announce,
-	clearMessage,
 	clearStatus,
+	clearUnlessFailure,
 	isUndoKey,
 	isUndoOnPage,
 	leaveStatus,
@@ -21,7 +21,7 @@ import {
 } from "./components/status.js";
 import { StepUpLayer } from "./components/step_up.js";
 import { TopBar } from "./components/topbar.js";
-import { hasJobs, waitForJobs } from "./jobs.js";
+import { addJob, hasJobs, setJobContext, waitForJobs } from "./jobs.js";
 import { ManualLink } from "./manual.js";
 import { CATALOG_PATHS, findPage, listPermitted, refreshPagesWithData } from "./pages/registry.js";
 import { h, redraw } from "./render.js";
@@ -62,8 +62,9 @@ function createContext(signal, route = currentRoute()) {
 
 /** Return the view of the application, which lives until `signal` aborts. */
 export async function openShell(signal) {
+	if (signal.aborted) return null; // a later screen may be open already
 	signal.addEventListener("abort", () => {
-		clearStatus();
+		waitForJobs().then(clearStatus); // with what the aborted jobs report
 		closeDialog();
 		maskAll();
 	});
@@ -144,9 +145,10 @@ async function leavePage(state, { oldURL = location.href, newURL = location.href
 	if (hasJobs() && currentNamespace() !== state.namespace) {
 		history.replaceState(null, "", oldURL);
 		closeDialog(); // a job may be waiting for a confirmation
-		announce("The other namespace opens when the change in progress has finished.", "info");
+		announce("The other namespace opens when the action in progress has finished.", "info");
 		await waitForJobs();
-		clearMessage();
+		if (state.signal.aborted) return;
+		clearUnlessFailure();
 		history.replaceState(null, "", newURL);
 	}
 	const question = findQuestion(state.page);
@@ -195,7 +197,9 @@ async function loadPage(state, signal) {
 	if (session.seal?.on_hold) refreshSeal().then(redraw, () => {});
 	if (state.namespace !== namespace) {
 		state.namespace = null;
-		clearMessage(); // an undo would now write to this namespace
+		state.view = Placeholder; // the previous page's buttons would now act in this namespace
+		setJobContext({ namespace, signal: state.signal });
+		clearUnlessFailure(); // an undo would now write to this namespace
 		refreshNamespaces().then(redraw, () => {});
 		await loadCatalog(CATALOG_PATHS);
 		state.namespace = namespace;
@@ -237,7 +241,7 @@ function handleShortcut(state, event) {
 	const isCommand = event.ctrlKey || event.metaKey;
 	const isTyping = event.target.matches("input, textarea, select");
 	if (isCommand ? event.key === "k" : event.key === "/" && !isTyping) focusSearch();
-	else if (!isTyping && isUndoKey(event) && hasUndoShortcut(state) && !event.target.closest("form")) undoLast();
+	else if (!isTyping && isUndoKey(event) && hasUndoShortcut(state) && !event.target.closest("form")) addJob(undoLast());
 	else return;
 	event.preventDefault();
 }

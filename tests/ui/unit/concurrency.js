@@ -1,6 +1,5 @@
-import { mapConcurrently, resetConcurrency } from "/ui/concurrency.js";
-import { setNamespace } from "/ui/router.js";
-import { session } from "/ui/session.js";
+import { mapConcurrently } from "/ui/concurrency.js";
+import { getJobContext, setJobContext } from "/ui/jobs.js";
 
 const ITEMS = [...Array(20).keys()];
 const buildRateLimit = (retryAfterSeconds) => Object.assign(new Error("rate limit"), { retryAfterSeconds });
@@ -70,8 +69,12 @@ export async function delayDoesNotGrowWhileTasksComplete(assertEqual) {
 export async function noTaskStartsAfterAnAbortOrUnderAnotherLoginOrNamespace(assertEqual) {
 	const controller = new AbortController();
 	const aborted = await record(() => controller.abort(), controller.signal);
-	const loggedIn = await record(() => resetConcurrency(session.token));
-	const moved = await record(() => setNamespace("other"));
-	setNamespace("");
-	for (const { started, error } of [aborted, loggedIn, moved]) assertEqual([started.length, Boolean(error)], [6, true]);
+	const context = getJobContext();
+	const moved = await record(() => setJobContext({ ...context, namespace: "other" }));
+	const login = new AbortController();
+	setJobContext({ ...context, signal: login.signal });
+	const loggedOut = await record(() => login.abort());
+	setJobContext(context);
+	for (const { started, error } of [aborted, moved, loggedOut])
+		assertEqual([started.length, Boolean(error)], [6, true]);
 }

@@ -2,7 +2,6 @@
 
 import { mapConcurrently } from "../concurrency.js";
 import { formatNames } from "../format.js";
-import { runJob } from "../jobs.js";
 import { reportIfLoggedOut } from "../session.js";
 import { announce, offerUndo } from "./status.js";
 
@@ -18,7 +17,7 @@ export function createBatch() {
 		done: new Map(),
 		/** @type {Map<string, any>} */
 		uncertain: new Map(),
-		run: (/** @type {any[]} */ items, task) => (running = runJob(() => runRemaining(items, task))),
+		run: (/** @type {any[]} */ items, task) => (running = runRemaining(items, task)),
 		settle: () => running.catch(() => {}),
 		markDone(item) {
 			batch.done.set(item.path, item);

@@ -1,6 +1,6 @@
 // Modal dialogs. The browser traps the focus in them, closes them on Escape, and returns the focus afterwards.
 
-import { runJob } from "../jobs.js";
+import { getJobContext } from "../jobs.js";
 import { h, redraw } from "../render.js";
 import { Button, Field, focus, Notice } from "./basics.js";
 
@@ -10,6 +10,7 @@ let current = null;
 
 /** Open a dialog whose content is `view(close)`. Resolves to the argument of `close`, or undefined if dismissed. */
 export function openDialog(title, view) {
+	if (getJobContext()?.signal.aborted) return Promise.resolve(); // the login of its job has ended
 	closeDialog();
 	return new Promise((resolve) => {
 		current = { title, view, resolve, element: null };
@@ -64,7 +65,7 @@ export async function confirmAction({ title, text, action, name, run, kind = "da
 		if (state.isBusy || state.mismatch) return;
 		state.isBusy = true;
 		try {
-			await runJob(run);
+			await run();
 			close(true);
 		} catch (error) {
 			Object.assign(state, { error: error.message, isBusy: false });

@@ -1,7 +1,6 @@
 // A form for declared fields (see `describeField` in openapi.js). A failed submission keeps everything that was typed.
 
 import { encodeBase64, findNamedField, formatField, isEmpty, parseField } from "../field_values.js";
-import { runJob } from "../jobs.js";
 import { h, redraw } from "../render.js";
 import { groupByTopic } from "../topics.js";
 import { Button } from "./basics.js";
@@ -84,7 +83,7 @@ export function createForm({ fields: declared, values = {}, draft = {}, submit, 
 		try {
 			if (isEmpty(state.errors)) {
 				state.isSaved = true; // before `submit`, which may navigate
-				await runJob(() => submit(changes));
+				await submit(changes);
 			}
 		} catch (error) {
 			const isBlank = ({ name }) => state.texts[name] === "";

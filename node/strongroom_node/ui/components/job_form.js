@@ -1,6 +1,5 @@
 // The frame of a handwritten form, and writes that succeed or fail together.
 
-import { runJob } from "../jobs.js";
 import { h } from "../render.js";
 import { Button, Field, Notice, Options } from "./basics.js";
 import { WhyDenied } from "./page.js";
@@ -26,7 +25,7 @@ export function JobForm({ state, action, kind = "primary", submit, others }, ...
 		if (state.isBusy) return;
 		Object.assign(state, { isBusy: true, error: null });
 		try {
-			await runJob(submit);
+			await submit();
 		} catch (error) {
 			state.error = error;
 		}

@@ -77,12 +77,15 @@ export const isUndoOnPage = () => isItemPage(findOffer());
 export const isUndoKey = (event) =>
 	event.key === "z" && (event.ctrlKey || event.metaKey) && !event.shiftKey && !event.altKey;
 
-/** Remove the message and its offer to undo. The server's warnings stay. */
-export const clearMessage = () => show(null);
+/** Remove the message and its offer to undo. The text of a failure stays, and so do the server's warnings. */
+export function clearUnlessFailure() {
+	if (["warning", "danger"].includes(current?.tone)) announce(current.text, current.tone);
+	else show(null);
+}
 
 export function clearStatus() {
 	dismissWarnings();
-	clearMessage();
+	show(null);
 }
 
 /** Undo the last change, if there is one. */

@@ -1,12 +1,11 @@
 // Enroll an authenticator app: show the QR code once, and test a passcode.
 
-import { loadCapabilities, OWN_WARNINGS, send, write } from "../../api.js";
+import { loadCapabilities, OWN_WARNINGS, write } from "../../api.js";
 import { Button } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { JobForm, TextField } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
 import { explainFactorError } from "../../explanations.js";
-import { currentNamespace } from "../../router.js";
 import { TOTP } from "./coverage.js";
 import { SetupCode } from "./setup_code.js";
 
@@ -20,7 +19,6 @@ const PASSCODE = { required: true, inputmode: "numeric", help: "The test uses it
 export async function enroll(methodID, person) {
 	const prefix = person ? `${TOTP}admin-` : TOTP;
 	const body = { method_id: methodID, entity_id: person?.id };
-	const namespace = currentNamespace(); // navigating closes the dialog, perhaps in another namespace
 	const can = await loadCapabilities([`${prefix}verify`, `${TOTP}admin-destroy`]);
 	const { data, warnings } = await write(`${prefix}generate`, body, null, OWN_WARNINGS);
 	if (!data) throw new Error(warnings.join("\n"));
@@ -48,7 +46,7 @@ export async function enroll(methodID, person) {
 	if (isFinished) announce(person ? `Enrolled ${person.title}.` : "Enrolled your device.");
 	else if (person && can(`${TOTP}admin-destroy`, "update")) {
 		// A secret that no device has would count as an enrollment, and hide that the person is locked out.
-		await send({ method: "POST", path: `${TOTP}admin-destroy`, body, namespace });
+		await write(`${TOTP}admin-destroy`, body);
 		return false;
 	} else announce("The secret was saved but not tested. If no device has it, an operator must reset it.", "warning");
 	return true;

@@ -6,7 +6,6 @@ import { createCodeEditor } from "../../components/code_editor.js";
 import { confirmAction } from "../../components/dialog.js";
 import { TextDiff } from "../../components/diff.js";
 import { Page, WhyDenied } from "../../components/page.js";
-import { runJob } from "../../jobs.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { PolicyWarning } from "../people/team_names.js";
@@ -85,7 +84,7 @@ export async function openEditor(page, existing) {
 		if (state.isBusy) return;
 		Object.assign(state, { error: null, isBusy: true });
 		try {
-			state.isSaved = await runJob(() => reviewAndSave({ name: getName(), before, edited: editor.value, signal }));
+			state.isSaved = await reviewAndSave({ name: getName(), before, edited: editor.value, signal });
 			if (state.isSaved) navigate(BASE + getName());
 		} catch (error) {
 			state.error = error;
