@@ -36,6 +36,16 @@ async def test_deleted_user_and_changed_password_stay_so_while_policies_return(n
     assert "before" not in (await log_in(node, "bob", "new")).policies  # he may be a namesake
 
 
+@pytest.mark.parametrize("route", ["", "/password"])
+async def test_policies_of_a_user_return_although_the_same_password_was_written_again(node, route):
+    await add_user(node, "ann", token_policies=["before"])
+    archive = await node.save()
+    await node.write("auth/userpass/users/ann", token_policies=["wrong"])
+    await node.write(f"auth/userpass/users/ann{route}", password="old")
+    assert "changed passwords" not in await node.restore(archive)
+    assert set((await log_in(node)).policies) == {"before", "default"}
+
+
 @pytest.mark.parametrize(
     ("kind", "path", "fields"),
     [

@@ -9,7 +9,9 @@ from strongroom_node.auth.userpass.engine import USERS, User, UserpassEngine
 from strongroom_node.auth.userpass.passwords import (
     DUMMY_HASH,
     PasswordInvalid,
+    has_default_cost,
     hash_password,
+    is_password_correct,
     validate_hash,
     validate_password,
 )
@@ -79,10 +81,18 @@ async def _resolve_password_hash(engine: UserpassEngine, request: Request) -> by
             return validate_hash(provided_hash)
         if password:
             validate_password(password)
-            return await engine.system.run_blocking(hash_password, password)
+            user = engine.get_user(USERS.key(request))
+            return await engine.system.run_blocking(_hash_unless_same, password, user)
     except PasswordInvalid as error:
         raise BadRequest(str(error)) from error
     return None
+
+
+def _hash_unless_same(password: str, user: User | None) -> bytes:
+    """Return the stored hash if it matches, because a restore does not undo a write that has changed the hash."""
+    stored_hash = DUMMY_HASH if user is None else user.password_hash
+    is_same = stored_hash != DUMMY_HASH and has_default_cost(stored_hash) and is_password_correct(password, stored_hash)
+    return stored_hash if is_same else hash_password(password)
 
 
 def _describe_user(user: User) -> dict[str, Any]:
