@@ -58,11 +58,18 @@ class TakeoverState(msgspec.Struct, frozen=True):
     """For a recovery, the old cluster's log index up to which this cluster has its writes; 0 if it is unknown."""
     is_restore: bool = False
     """Whether the recovery was a restore of another cluster's snapshot."""
+    source_start: float = 0.0
+    """With `source_index`, the old cluster's own `converted_at`, or 0 if it was no copy."""
 
     @property
     def origin(self) -> str:
         """Return the operation that created the cluster, for messages."""
         return "restore" if self.is_restore else "recovery" if self.is_recovery else "takeover"
+
+
+def get_copy_start(state: TakeoverState | None) -> float:
+    """Return the time that identifies a copy of a cluster, or 0 for a cluster that is no copy."""
+    return 0.0 if state is None else state.converted_at
 
 
 class RestoredSnapshot(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,9 +80,15 @@ class RestoredSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     index: int
     created: str
 
-    def build_state(self) -> TakeoverState:
-        """Return the state with which the hold starts."""
-        return TakeoverState(self.restored_at, is_recovery=True, source_index=self.index, is_restore=True)
+    def build_state(self, source: TakeoverState | None) -> TakeoverState:
+        """Return the state with which the hold starts. `source` is the state in the snapshot."""
+        return TakeoverState(
+            self.restored_at,
+            is_recovery=True,
+            source_index=self.index,
+            is_restore=True,
+            source_start=get_copy_start(source),
+        )
 
     def build_report(self) -> dict[str, Any]:
         """Return the hold's report, in the form of a recovery's."""
@@ -137,7 +150,7 @@ class TakeoverHold:
         """Return the state, or None if this cluster was not created by a takeover. Raises BarrierSealed."""
         state = self._view.get_cached(STATE_KEY, _decode_state)
         snapshot = self.find_restored_snapshot()
-        return state if snapshot is None or _is_hold_of(state, snapshot) else snapshot.build_state()
+        return state if snapshot is None or _is_hold_of(state, snapshot) else snapshot.build_state(state)
 
     def find_restored_snapshot(self) -> RestoredSnapshot | None:
         """Return the snapshot whose hold `complete_restore` has yet to store, or None. This works while sealed."""
@@ -149,11 +162,12 @@ class TakeoverHold:
         if (snapshot := self.find_restored_snapshot()) is None:
             return
         with self._view.transaction() as tx:
-            if not _is_hold_of(tx.get_cached(STATE_KEY, _decode_state), snapshot):
+            state = tx.get_cached(STATE_KEY, _decode_state)
+            if not _is_hold_of(state, snapshot):
                 tx.delete_tree(REPORT_PREFIX)
                 tx.put(f"{REPORT_PREFIX}{0:06}", msgspec.json.encode(snapshot.build_report()))
                 self.catch_up.erase_source(tx)
-                _put_state(tx, snapshot.build_state())
+                _put_state(tx, snapshot.build_state(state))
         await tx.commit()
         await self.catch_up.erase_all()
         await self._barrier.put_plain({RESTORED_SNAPSHOT_KEY: None})
@@ -210,7 +224,9 @@ class TakeoverHold:
             with self._view.transaction() as tx:
                 tx.put(f"{REPORT_PREFIX}{number:06}", encoded[offset : offset + _REPORT_CHUNK_BYTES])
             await tx.commit()
-        await self._store_state(TakeoverState(now, is_recovery=is_recovery, source_index=source_index))
+        source_start = get_copy_start(self.get_state())
+        state = TakeoverState(now, is_recovery=is_recovery, source_index=source_index, source_start=source_start)
+        await self._store_state(state)
 
     async def activate(self, now: float) -> None:
         """Release the hold permanently. Idempotent. Raises BadRequest if the cluster was not created by a takeover."""

@@ -13,6 +13,7 @@ from strongroom_node.core.hold import (
     RestoredSnapshot,
     TakeoverHold,
     TakeoverState,
+    get_copy_start,
 )
 from strongroom_node.restore.comparison import Comparison
 from strongroom_storage.entry import FLAGS_PLAIN, INDEX
@@ -22,15 +23,18 @@ _META_CHARACTERS_MAX: Final = 100
 
 
 def is_from_another_copy(restored: TakeoverState | None, current: TakeoverState | None, snapshot_index: int) -> bool:
-    """Return whether a snapshot with this cluster's keys was written by its copy, or by its source after the copying.
+    """Return whether a snapshot with this cluster's keys is from another copy, or from its source after the copying.
 
     A copy has the keys and the cluster ID of its source, so only the record of its hold tells them apart.
     """
-    restored_start = 0.0 if restored is None else restored.converted_at
-    current_start = 0.0 if current is None else current.converted_at
-    if restored_start > current_start:
-        return restored is not None and restored.is_recovery
-    return restored_start < current_start and current is not None and 0 < current.source_index < snapshot_index
+    restored_start = get_copy_start(restored)
+    is_recovery = restored is not None and restored.is_recovery
+    if restored_start > get_copy_start(current):
+        return is_recovery
+    if current is None or restored_start == current.converted_at or not current.source_index:
+        return False
+    # Another copy of the source has its own log indexes, which say nothing about the order.
+    return (is_recovery and restored_start > current.source_start) or snapshot_index > current.source_index
 
 
 def start_hold(job: RestoreJob, now: float) -> None:

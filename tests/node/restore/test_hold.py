@@ -142,6 +142,35 @@ async def test_source_takes_a_snapshot_of_its_activated_copy_on_hold(production,
     assert is_on_hold(production)
 
 
+async def test_copy_takes_the_snapshot_of_an_earlier_copy_whole_although_its_index_is_lower(
+    production, copy, tmp_path, accounts
+):
+    for number in range(30):
+        await production.write("cubbyhole/padding", number=number)
+    archive = await production.save()
+    await restore_into(copy, production, archive)
+    await copy.write("sys/takeover/activate")
+    token = await copy.create_token()
+    async with running_restoring_node(tmp_path / "third", "", accounts.install) as third:
+        third.clock.advance(60)
+        await restore_into(third, production, archive)
+        assert "is another cluster's" in await third.restore(await copy.save(), force=True)
+        assert await third.accepts(token)
+        assert third.core.components.takeover_hold.get_state().source_start == (
+            copy.core.components.takeover_hold.get_state().converted_at
+        )
+
+
+@pytest.mark.parametrize(
+    ("restored_start", "index", "is_foreign"),
+    [(0, 50, False), (2, 50, False), (2, 51, True), (3, 1, True), (4, 99, False)],
+)
+def test_copy_of_a_copy_knows_its_own_past(restored_start, index, is_foreign):
+    current = TakeoverState(4.0, is_recovery=True, source_index=50, source_start=2.0)
+    restored = TakeoverState(restored_start, is_recovery=True) if restored_start else None
+    assert is_from_another_copy(restored, current, index) == is_foreign
+
+
 def test_snapshot_of_a_later_catch_up_is_not_another_copys():
     assert not is_from_another_copy(TakeoverState(2.0), TakeoverState(1.0), 100)
 
