@@ -130,7 +130,7 @@ async def test_later_database_user_is_dropped_at_activation_and_a_rotated_passwo
             await write("database/rotate-role/rotated")
             await write("database/static-roles/unchanged", rotation_period="48h")
             await old.archive()
-        report = await rig.recover(f"-to-index={index}")
+        report = await rig.recover(f"-to-index={index}", "-only-revocations")  # otherwise the password stays
         assert report["rotated_credentials"] == [{"path": "database/static-roles/rotated"}]
         async with rig.run_recovered(old) as new:
             assert has_user(later)
