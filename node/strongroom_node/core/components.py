@@ -149,7 +149,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.takeover_hold, now)
     leases, expiration = _build_expiration(node, deps, index, tokens, secrets, services.tasks)
-    support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration, deps.descendants)
+    support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration, leases, deps.descendants)
     plugins.register(build_token_engine_type(tokens, support))
     offboarding = _register_identity_engine(node, deps, plugins, services, identity, tokens, authorizers)
     return Components(

@@ -11,8 +11,10 @@ from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.core.external_groups import sync_groups_at_renewal
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.lease_index.index import build_detached_directory
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import EngineType
@@ -37,6 +39,7 @@ class CoreTokenSupport:
         identity: IdentityStore,
         authorizers: Authorizers,
         expiration: ExpirationWorker,
+        leases: LeaseStore,
         descendants: DescendantAccess,
     ) -> None:
         self._mounts = mounts
@@ -45,6 +48,7 @@ class CoreTokenSupport:
         self._identity = identity
         self._authorizers = authorizers
         self._expiration = expiration
+        self._leases = leases
         self._descendants = descendants
 
     def is_sudo(self, request: Request) -> bool:
@@ -128,6 +132,10 @@ class CoreTokenSupport:
             compute_ttl(requested_ttl, self.get_mount_ttl_limits(entry.path), entry.creation_time, now)
             await sync_groups_at_renewal(self._identity, self._descendants, route, entry.entity_id, login.groups)
         return params
+
+    async def expire_detached_leases(self, token_key: str) -> None:
+        """Expire the leases that a deleted role's token has left. `token_key` is its salted ID or accessor."""
+        await self._leases.expire_detached_leases(build_detached_directory(token_key))
 
     def start_tidy(self, kind: str) -> bool:
         """Start a tidy operation for tokens or leases. Return False if one is already running."""

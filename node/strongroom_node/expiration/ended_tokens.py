@@ -21,7 +21,7 @@ async def remove_tokens(tokens: TokenStore, entries: Iterable[TokenEntry]) -> No
     for entry in entries:
         tombstone = tokens.tombstones.find(entry)
         if tombstone is not None and tombstone.keeps_leases and tombstone.time < (entry.expire_time or math.inf):
-            detachers[entry.key] = partial(detach_lease, entry)
+            detachers[entry.key] = partial(detach_lease, tokens, entry)
         else:
             revoked_keys.append(entry.key)
     await tokens.revoke(*revoked_keys)
@@ -29,15 +29,19 @@ async def remove_tokens(tokens: TokenStore, entries: Iterable[TokenEntry]) -> No
         await tokens.revoke_keeping_leases(detachers)
 
 
-def detach_lease(root: TokenEntry, owner: TokenEntry, lease: Lease) -> Lease:
+def detach_lease(tokens: TokenStore, root: TokenEntry, owner: TokenEntry, lease: Lease) -> Lease:
     """Return a lease without its token `owner`, which is `root` or a descendant of it.
 
     No renewal extends the lease, and it does not outlast the longest possible life of those tokens. Like a batch
-    token's lease, it names its origin, so that `revoke-owner` and an offboarding still find it.
+    token's lease, it names its origin, so that `token revoke`, `revoke-owner` and an offboarding still find it.
     """
     expire_time = min(lease.expire_time, _compute_latest_expiry(root), _compute_latest_expiry(owner))
     has_other_entity = bool(root.entity_id) and owner.entity_id != root.entity_id
     is_in_same_namespace = owner.type != SHADOW and owner.namespace == root.namespace
+    holders = (root, owner) if is_in_same_namespace else ()
+    token_keys = {
+        key for holder in holders for key in (holder.key, tokens.compute_accessor_key(holder.accessor)) if key
+    }
     return replace(
         lease,
         token="",
@@ -47,6 +51,7 @@ def detach_lease(root: TokenEntry, owner: TokenEntry, lease: Lease) -> Lease:
         batch_token_origin=lease.batch_token_origin or get_token_origin(owner),
         guest_entity=(root.namespace, root.entity_id) if has_other_entity else lease.guest_entity,
         detached_from=root.path if is_in_same_namespace else "",  # elsewhere, that path is another mount's
+        detached_token_keys=tuple(sorted(token_keys)),
     )
 
 

@@ -221,10 +221,10 @@ class LeaseStore:
             else:
                 await self.schedule_revocation(*lease_ids)
             after = names[-1]
-        await self._expire_detached_leases(directory)
+        await self.expire_detached_leases(directory)
 
-    async def _expire_detached_leases(self, directory: str) -> None:
-        """Expire the leases that would have ended with the tokens below a path, had their role not been deleted."""
+    async def expire_detached_leases(self, directory: str) -> None:
+        """Expire the leases of a directory of `DETACHED_INDEX`, which outlive the tokens of a deleted role."""
         prefix = f"{DETACHED_INDEX}/{directory}"
         async for names in iter_key_pages(self._view, prefix, FOREGROUND_DELAY_FACTOR):
             await self.schedule_revocation(*((self._view.get(prefix + name) or b"").decode() for name in names))

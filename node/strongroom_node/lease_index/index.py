@@ -5,7 +5,8 @@ Below `lease/`:
 - `id/<lease id>` holds the lease.
 - `due/<milliseconds, 16 hex digits>/<lease id>` holds the salted ID of the expiring token; it is empty for a secret.
 - `token/<salted token id>/<short lease id>` holds the lease ID.
-- `detached/<token's path>/<short lease id>` holds the ID of a lease with `detached_from`.
+- `detached/<token's path>/<short lease id>` holds the ID of a lease with `detached_from`, and so does
+  `detached/#<key>/<short lease id>` for each of its `detached_token_keys`.
 - `irrevocable/<lease id>` and `held/<system>/<short lease id>` exist for leases with `is_irrevocable` and
   `is_revocation_postponed`. A postponed (held) lease is due, but waits for an external system that is
   unreachable or overloaded.
@@ -69,6 +70,11 @@ def parse_due_key(key: str) -> tuple[float, str]:
     return int(key[:_TIME_HEX_DIGITS], 16) / _MILLISECONDS_PER_SECOND, key[_TIME_HEX_DIGITS + 1 :]
 
 
+def build_detached_directory(token_key: str) -> str:
+    """Return the directory below `detached/` for a salted token ID or accessor. No login's path starts like it."""
+    return f"#{token_key}/"
+
+
 def list_storage_keys(lease: Lease) -> list[str]:
     """Return all storage keys of a secret's lease below `lease/`, starting with the lease record's key."""
     keys = ["id/" + lease.id]
@@ -78,6 +84,8 @@ def list_storage_keys(lease: Lease) -> list[str]:
         keys.append(f"token/{lease.token}/{shorten_lease_id(lease.id)}")
     if lease.detached_from:
         keys.append(f"{DETACHED_INDEX}/{lease.detached_from}/{shorten_lease_id(lease.id)}")
+        directories = map(build_detached_directory, lease.detached_token_keys)
+        keys += (f"{DETACHED_INDEX}/{directory}{shorten_lease_id(lease.id)}" for directory in directories)
     if lease.is_irrevocable:
         keys.append("irrevocable/" + lease.id)
     if lease.is_revocation_postponed:

@@ -98,6 +98,8 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The namespace ID and entity ID of an ancestor namespace's batch token that created the lease, for offboarding."""
     detached_from: str = ""
     """For a lease that outlives a deleted role's token of its own namespace, the path that issued this token."""
+    detached_token_keys: tuple[str, ...] = ()
+    """With `detached_from`, the salted IDs and accessors of that token, and of its descendant that held the lease."""
 
     @property
     def is_token(self) -> bool:

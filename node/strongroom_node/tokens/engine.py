@@ -21,6 +21,7 @@ from strongroom_node.tokens.role_paths import ROLE_PATHS
 from strongroom_node.tokens.roles import TokenRole
 from strongroom_node.tokens.store import require_renewable
 from strongroom_node.tokens.ttl import GrantedTTL, RequestedTTL, compute_ttl, min_positive
+from strongroom_node.tokens.vault_tokens import extract_stored_token
 
 ACCESSORS_PAGE_SIZE: Final = 200
 """Number of accessors listed before yielding to other requests; about 5 ms of work."""
@@ -132,7 +133,7 @@ def _require_accessor(request: Request) -> str:
 async def list_accessors(engine: TokenEngine, request: Request) -> Response | None:
     """List all accessors, or one page of them. A page starts after the last accessor of the previous page."""
     last_accessor, limit = request.page
-    after = engine.store.get_accessor_cursor(last_accessor)
+    after = engine.store.compute_accessor_key(last_accessor)
     accessors: list[str] = []
     while limit < 0 or len(accessors) < limit:
         page_size = ACCESSORS_PAGE_SIZE if limit < 0 else min(limit - len(accessors), ACCESSORS_PAGE_SIZE)
@@ -222,6 +223,10 @@ async def revoke_token(engine: TokenEngine, request: Request) -> None:
     entry = engine.store.lookup(token)
     if entry is not None:
         await _revoke_token(engine, entry)
+        return
+    key = engine.store.compute_key(extract_stored_token(token))
+    await _revoke_invalidated_token(engine, key)
+    await engine.support.expire_detached_leases(key)
 
 
 async def revoke_self(engine: TokenEngine, request: Request) -> None:
@@ -233,8 +238,12 @@ async def revoke_self(engine: TokenEngine, request: Request) -> None:
 
 async def revoke_accessor(engine: TokenEngine, request: Request) -> Response | None:
     """Revoke the token with this accessor and its children."""
-    entry = engine.store.lookup_accessor(_require_accessor(request))
+    accessor = _require_accessor(request)
+    entry = engine.store.lookup_accessor(accessor)
     if entry is None:
+        accessor_key = engine.store.compute_accessor_key(accessor)
+        await _revoke_invalidated_token(engine, engine.store.find_key_by_accessor(accessor_key))
+        await engine.support.expire_detached_leases(accessor_key)
         return Response(warnings=["No token found with this accessor"])
     await _revoke_token(engine, entry)
     return None
@@ -257,6 +266,13 @@ async def revoke_orphan(engine: TokenEngine, request: Request) -> None:
 async def _revoke_token(engine: TokenEngine, entry: TokenEntry) -> None:
     _require_revocable(entry)
     await engine.store.revoke(entry.key)
+
+
+async def _revoke_invalidated_token(engine: TokenEngine, key: str) -> None:
+    """Revoke a deleted role's token that is still stored. Its removal would otherwise keep its leases."""
+    entry = engine.store.get_stored(key) if key else None
+    if entry is not None and engine.store.tombstones.find(entry) is not None:
+        await engine.store.revoke(key)
 
 
 def _require_revocable(entry: TokenEntry) -> None:

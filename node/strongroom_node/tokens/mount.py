@@ -39,6 +39,9 @@ class TokenSupport(Protocol):
         Raises an error if the auth method denies the renewal.
         """
 
+    async def expire_detached_leases(self, token_key: str) -> None:
+        """Expire the leases that a deleted role's token has left. `token_key` is its salted ID or accessor."""
+
     def start_tidy(self, kind: str) -> bool:
         """Start tidying "tokens" or "leases" in the background. Return False if that tidy is already running."""
 

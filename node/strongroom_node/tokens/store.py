@@ -168,6 +168,11 @@ class TokenStore:
                 break
         return None
 
+    def find_key_by_accessor(self, accessor_key: str) -> str:
+        """Return the salted ID of the token with a salted accessor, regardless of its state, or ""."""
+        accessor_entry = self._view.get_cached("accessor/" + accessor_key, decode_accessor)
+        return "" if accessor_entry is None else accessor_entry.key
+
     def get_stored(self, key: str) -> TokenEntry | None:
         """Return the entry with this salted ID regardless of its state, for expiration and lease handling."""
         return self._entries.get_cached(key, decode_entry)
@@ -222,8 +227,8 @@ class TokenStore:
                 accessors.append(entry.accessor)
         return accessors, names[-1] if len(names) == limit else ""
 
-    def get_accessor_cursor(self, accessor: str) -> str:
-        """Return the list cursor that corresponds to an accessor, or "" for an empty accessor."""
+    def compute_accessor_key(self, accessor: str) -> str:
+        """Return the salted form of an accessor, which is also its list cursor, or "" for an empty accessor."""
         return ids.hash_accessor(self._salt, accessor) if accessor and (self._salt or self._reload_salt()) else ""
 
     def _lookup_batch(self, token: str) -> TokenEntry | None:

@@ -96,8 +96,19 @@ class DeletionService:
         client = scim.get_owner(tx, "user", entity.id)
         if client is not None and client.alias_mount_accessor == mount.accessor:
             return  # the provider decides to whom the name belongs
+        if entity.disabled or self._has_own_mfa_enforcement(entity):
+            return  # a script may create the same person again, whose new entity would escape that restriction
         if (alias := entity.get_alias(mount.accessor)) is not None:
             entities.remove_alias(tx, entity, alias.id, self._identity.now())
+
+    def _has_own_mfa_enforcement(self, entity: Entity) -> bool:
+        """Return whether a login enforcement names an entity, or one of its groups."""
+        direct_ids, inherited_ids = self._identity.list_group_ids(entity.id)
+        identity_ids = {entity.id, *entity.merged_ids, *direct_ids, *inherited_ids}
+        return any(
+            not identity_ids.isdisjoint((*enforcement.identity_entity_ids, *enforcement.identity_group_ids))
+            for enforcement in self._identity.mfa.iter_enforcements()
+        )
 
     async def remove_invalidated_tokens(self, task_name: str) -> float | None:
         """Remove the tokens of a mount's tombstones in one scan, then the tombstones. It may be interrupted.

@@ -298,7 +298,30 @@ async def test_revoking_the_path_of_a_deleted_role_revokes_the_leases_that_it_ha
     await logins.node.request(operation, prefix + path)
     await logins.run_due_work()
     assert logins.accounts.existing == {kept}
-    assert sum("lease/detached/" in key for key in list_keys(logins.node)) == 1
+    assert len({key.rpartition("/")[2] for key in list_keys(logins.node) if "lease/detached/" in key}) == 1
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize("is_removed", [False, True], ids=["before the task", "after the task"])
+@pytest.mark.parametrize("route", ["revoke", "revoke-accessor"])
+@pytest.mark.parametrize("revokes_child", [False, True])
+async def test_revoking_a_token_of_a_deleted_role_revokes_its_leases(logins, prefix, is_removed, route, revokes_child):
+    logins.prefix = prefix
+    await logins.create("role")
+    parent = await logins.authenticate("role")
+    child = (await logins.write(prefix + "auth/token/create", parent.client_token)).auth
+    other = await logins.authenticate("role")
+    leases = [await logins.lease(auth.client_token, prefix) for auth in (other, parent, child)]
+    await logins.delete("role")
+    if is_removed:
+        await logins.run_due_work()
+    auth = child if revokes_child else parent
+    field = {"token": auth.client_token} if route == "revoke" else {"accessor": auth.accessor}
+    await logins.node.request("update", f"{prefix}auth/token/{route}", "root", field)
+    await logins.run_due_work()
+    assert logins.accounts.existing == set(leases[: 2 if revokes_child else 1])
+    await logins.run_due_work(LEASE_SECONDS + 1)
+    assert not [key for key in list_keys(logins.node) if "lease/detached/" in key]
 
 
 async def test_revoking_a_path_in_a_namespace_keeps_the_leases_of_a_deleted_role_of_its_ancestor(logins):
@@ -359,6 +382,36 @@ async def test_namesake_of_a_deleted_user_gets_neither_its_entity_nor_its_lockou
     assert (second.entity_id != first.entity_id, second.identity_policies or []) == (True, [])
     assert (await logins.node.request("read", f"identity/entity/id/{first.entity_id}")).data["aliases"] == []
     assert list_keys(logins.node, "core/takeover/lockouts") == ["salt"]
+
+
+async def test_user_who_is_created_again_stays_disabled(logins):
+    await logins.create("user")
+    await logins.write(f"identity/entity/id/{(await logins.authenticate('user')).entity_id}", disabled=True)
+    await logins.delete("user")
+    await logins.create("user")
+    with pytest.raises(PermissionDenied):
+        await logins.authenticate("user")
+
+
+@pytest.mark.parametrize("target", ["entity", "group", "parent group", "other group"])
+async def test_user_who_is_created_again_still_needs_the_second_factor_of_their_entity(logins, target):
+    async def create_group(name, **fields):
+        return (await logins.write("identity/group", name=name, **fields)).data["id"]
+
+    await logins.create("user")
+    entity_id = (await logins.authenticate("user")).entity_id
+    ids = {"group": await create_group("inner", member_entity_ids=[entity_id])}
+    ids["parent group"] = await create_group("outer", member_group_ids=[ids["group"]])
+    ids["other group"] = await create_group("other")
+    method_id = (await logins.write("identity/mfa/method/totp", issuer="test")).data["method_id"]
+    await logins.write("identity/mfa/method/totp/admin-generate", method_id=method_id, entity_id=entity_id)
+    targets = {"identity_entity_ids": [entity_id]} if target == "entity" else {"identity_group_ids": [ids[target]]}
+    await logins.write("identity/mfa/login-enforcement/totp", mfa_method_ids=[method_id], **targets)
+    await logins.delete("user")
+    await logins.create("user")
+    auth = await logins.authenticate("user")
+    assert bool(auth.client_token) == (target == "other group")
+    assert auth.entity_id != entity_id or auth.mfa_requirement
 
 
 async def test_deleting_a_user_keeps_an_alias_that_a_scim_client_manages(logins):

@@ -29,7 +29,7 @@ _LEASE: Final = Layout(
     times="issue_time last_renewal=last_renewal_time",
     custom="token kind mount mount_accessor internal expire_time expiry_limit ttl max_ttl renewable due intent",
     ignored="attempts error is_irrevocable system is_revocation_postponed batch_token_origin hold_start guest_entity "
-    "detached_from",
+    "detached_from detached_token_keys",
 )
 Layout(PendingCreation, ignored="wait_seconds second_revocation_seconds is_revocation_started")
 
