@@ -105,6 +105,16 @@ def test_every_page_is_accessible_and_retains_no_secret(open_tab, api, server, s
     assert all(url.startswith(f"{server.address}/") for url in urls)
 
 
+def test_missing_policy_with_a_long_name_fits_on_a_phone(open_tab, api):
+    tenant = api.create_namespace()
+    name = "abcdef0123456789abcd"
+    tenant.send("POST", "auth/token/create", {"policies": [name]})
+    tab = open_tab(viewport={"width": 360, "height": 800})
+    tab.log_in(api.token, f"auth/token/?namespace={tenant.namespace}")
+    expect(tab.page.locator(".picker-missing")).to_be_visible()
+    assert not find_broken_words(tab, "tokens")
+
+
 def test_long_versions_names_and_addresses_break_no_other_word(open_tab, api):
     tenant = api.create_namespace()
     routes = create_long_names(tenant)
