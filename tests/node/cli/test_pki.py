@@ -12,7 +12,7 @@ from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def vault(dev_server, tmp_path_factory):
     """Return a function that runs a command and returns its exit code, stdout and stderr."""
     environment = {
