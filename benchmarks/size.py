@@ -15,6 +15,9 @@ RESULTS = Path(__file__).with_name("results")
 READ_US, WRITE_US, LOGIN_US = 500, 1680, 100_000
 """CPU time of all nodes for a read or write through any of three nodes, and for a password login."""
 
+REFERENCE_OPENBAO_US = {"kv-read": 2140, "kv-write": 8470, "kv-mixed": 2790}
+"""OpenBao's CPU time on the 2 GHz Xeon of those figures. The model assumes such a slow machine."""
+
 MIXED = 1.5
 """Mixed reads and writes cost more than each alone, because fewer writes share a sync."""
 
@@ -84,13 +87,16 @@ def estimate_requirements(load: Load, nodes: int = 3) -> Requirements:
 
 
 def load_measured_costs() -> dict[str, float]:
-    """Return the latest measured CPU microseconds by workload, for requests to all of three nodes."""
+    """Return the latest measured CPU microseconds by workload, for requests to all of three nodes.
+
+    They are scaled to the model's machine, by OpenBao's time for the same workload.
+    """
     rows = json.loads((RESULTS / "compare.json").read_text())["rows"]
-    case_fields = {"workload", "nodes", "to"}
     return {
-        row["case"]["workload"]: row["strongroom"]["cpu_us"]
+        workload: row["strongroom"]["cpu_us"] * reference_us / row["openbao"]["cpu_us"]
+        for workload, reference_us in REFERENCE_OPENBAO_US.items()
         for row in rows
-        if row["case"].keys() == case_fields and (row["case"]["nodes"], row["case"]["to"]) == (3, "all")
+        if row["case"] == {"workload": workload, "nodes": 3, "to": "all"}
     }
 
 
