@@ -31,7 +31,8 @@ mkdir etc work; mount -n -t overlay overlay -o lowerdir=/etc,upperdir=etc,workdi
 rm -rf /etc/needrestart; cp -r needrestart /etc/needrestart
 mkdir /etc/lib; cp "$library" /etc/lib/libssl.so.3
 for unit; do
-    LD_LIBRARY_PATH=/etc/lib "$python" -c 'import ssl, time; print(flush=True); time.sleep(600)' > "$unit.ready" &
+    LD_PRELOAD=/etc/lib/libssl.so.3 LD_LIBRARY_PATH=${library%/*} \\
+        "$python" -c 'import ssl, time; print(flush=True); time.sleep(600)' > "$unit.ready" &
     echo "$unit" > "$!.unit"
     until [ -s "$unit.ready" ]; do sleep 0.05; done
 done
@@ -46,7 +47,8 @@ case "$*" in
 esac"""
 
 SERVER_PROGRAM = """#!/bin/sh
-LD_LIBRARY_PATH={directory}/lib VAULT_WORKERS=1 exec {directory}/venv/bin/python -c '
+export LD_PRELOAD={directory}/lib/libssl.so.3 LD_LIBRARY_PATH={libraries} VAULT_WORKERS=1
+exec {directory}/venv/bin/python -c '
 import sys
 from strongroom_node.cli.main import main
 from strongroom_node.server import replaced_files
@@ -56,9 +58,10 @@ sys.exit(main())' "$@"
 
 
 def find_libssl():
-    match = re.search(r"(?m) (/usr/lib/\S*/libssl\.so\.3)$", Path("/proc/self/maps").read_text())
+    """Return this Python's library. The tests preload a copy, because a run path would override a search path."""
+    match = re.search(r"(?m) (/\S*/libssl\.so\.3)$", Path("/proc/self/maps").read_text())
     if match is None:
-        pytest.skip("NOT TESTED: this Python does not use the system's OpenSSL")
+        pytest.skip("NOT TESTED: this Python links OpenSSL statically")
     return Path(match[1])
 
 
@@ -94,7 +97,7 @@ def test_node_keeps_serving_when_its_library_is_replaced_and_its_interpreter_rem
     (site_packages,) = tmp_path.glob("venv/lib/python*/site-packages")
     (site_packages / "tests.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
     program = tmp_path / "strongroom"
-    program.write_text(SERVER_PROGRAM.format(directory=tmp_path))
+    program.write_text(SERVER_PROGRAM.format(directory=tmp_path, libraries=find_libssl().parent))
     program.chmod(0o700)
 
     with running_kv_cluster(tmp_path / "nodes", 1, binary=program) as cluster:
