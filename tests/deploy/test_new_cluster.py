@@ -68,7 +68,7 @@ def test_page_leads_from_empty_hosts_to_a_finished_checklist():
             workstation.run_step(install)
             deploy_cluster(workstation, generate, start, log_in)
             workstation.run_step(failover)
-            check_checklist(workstation, ["Production checklist 12 of 13 done"])
+            check_checklist(workstation, ["Production checklist 11 of 12 done"])
             workstation.run_step(recovery)
             check_checklist(workstation, [])
 
