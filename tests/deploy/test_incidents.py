@@ -241,6 +241,14 @@ def lose_an_audit_receiver(site):
     site.admin.run("strongroom audit enable socket address=127.0.0.1:9 skip_test=true; strongroom read kv/a")
     runbook = site.detect("audit_device_failing", '"socket" cannot write')
     site.follow(runbook, "strongroom audit disable PATH", PATH="socket")
+    directory = f"{DATA}/audit/undelivered"
+    runbook = site.detect("audit_undelivered", directory)
+    assert "strongroom audit verify FILE" in runbook
+    for host, node in site.nodes.items():
+        for file in node.path(directory).glob("*"):  # only an administrator may verify it
+            site.admin.run(f"scp root@{host}:{directory}/{file.name} {host}.log")
+            site.admin.wait(f"strongroom audit verify {host}.log")  # a new chain is anchored after a few seconds
+            file.unlink()
 
 
 def lose_a_webhook_receiver(site):
