@@ -31,6 +31,7 @@ ns1 A {PRIMARY}
 ns2 A {SECONDARY}
 @ A 127.0.0.1
 * A 127.0.0.1
+{DELEGATED_NAME}. A 127.0.0.1 ; the wildcard does not cover a name with a record below it
 _acme-challenge.{DELEGATED_NAME}. CNAME {DELEGATION_TARGET}.
 """
 _KNOT_CONFIGURATION = f"""
