@@ -136,6 +136,7 @@ EXPECTED = {
     "identity/group/* type *null|*empty status": LENIENT,
     "identity/mfa/login-enforcement/* mfa_method_ids *null|*empty status": "No login could pass without a method.",
     "identity/mfa/login-enforcement/* mfa_method_ids omitted status": "An update keeps the methods that it omits.",
+    "identity/mfa/login-enforcement/* - orphan status": "A deleted target stays listed, and must not block a change.",
     "identity/mfa/method/* - orphan status": "The server generates method IDs, so a write cannot revive a deleted one.",
     "identity/mfa/method/okta/* base_url|production * base_url|production": "`production` is stored as its `base_url`.",
     "identity/oidc/provider/* allowed_client_ids untidy *": AS_WRITTEN,
