@@ -5,10 +5,11 @@ configuration from `deploy/`. Each probe opens a new connection.
 """
 
 import asyncio
+import json
 import re
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
 import aiohttp
@@ -17,7 +18,6 @@ from drills.stalls import count_leaderships, list_slow_events
 from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.balancers import HAProxy
 from support.harness.open_loop.generator import (
-    BUSY_PROGRAMS,
     SERVER_PREFIX,
     OpenLoop,
     build_generator,
@@ -43,6 +43,12 @@ SETUP = (
 )
 READ = ("kv/a",)
 WRITE = ("kv/w{}", "PUT", '{"value": "x"}')
+COSTLY_WRITE = ("kv/w{}", "PUT", json.dumps({f"field{number}": "x" for number in range(200)}))
+"""A write that lowers the capacity, because the audit log hashes each field.
+
+Retries triple the dials, which would otherwise saturate the CPU of the generator, HAProxy and the probes. More busy
+programs would slow down the probes too, until a login takes half of its timeout without any overload.
+"""
 LOGIN = ("auth/people/login/admin", "POST", '{"password": "right"}')
 # Each probe is a path, a body and a timeout in seconds.
 PROBES = {
@@ -59,15 +65,15 @@ class Burst:
     name: str
     seconds: int = 5
     addresses: int = 1
-    is_write: bool = False
+    request: tuple[str, ...] = READ
     retries: int = 0
 
 
 BURSTS = (
     Burst("reads"),
     Burst("fleet", addresses=200),
-    Burst("writes", is_write=True),
-    Burst("retries", seconds=10, is_write=True, retries=2),
+    Burst("writes", request=WRITE),
+    Burst("retries", seconds=10, request=COSTLY_WRITE, retries=2),
     Burst("sustained", seconds=20),
 )
 
@@ -194,12 +200,8 @@ async def overload_loop(drill: Drill) -> None:
     with log_raft_events(drill):
         for number in drill.rounds():
             burst = BURSTS[number % len(BURSTS)]
-            request = WRITE if burst.is_write else READ
-            load = OpenLoop(program, [port], token, *request, addresses=burst.addresses, retries=burst.retries)
-            # Retries triple the dials. At the usual capacity, they can keep the generator saturated after the burst.
-            # With workers, the CPU already has `PROGRAMS_PER_CPU_MAX` programs, so none is added.
-            with slow_down_servers(count_server_processes(drill) + BUSY_PROGRAMS) if burst.retries else nullcontext():
-                unserved_count += await run_burst(drill, load, burst)
+            load = OpenLoop(program, [port], token, *burst.request, addresses=burst.addresses, retries=burst.retries)
+            unserved_count += await run_burst(drill, load, burst)
         assert unserved_count, "there was no overload, so the drill has shown nothing"
         for request, addresses, count in ((READ, 20, 0), (WRITE, 1, 0), (LOGIN, 1, STORM_LOGINS)):
             patient_load = OpenLoop(program, [port], token, *request, addresses=addresses, timeout=60)
