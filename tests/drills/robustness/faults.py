@@ -24,7 +24,7 @@ from drills.robustness.site import POLL_INTERVAL_SECONDS, RAFT, Site
 from drills.robustness.traffic import DENY_POLICY, PAYROLL, TRANSIT_KEY, Traffic
 from drills.slow_disks import EXCUSED_SECONDS, HUNG_SECONDS, SPOOL_FULL, delay_syncs
 from support.harness.clusters.cluster import Node
-from support.harness.faults.corruption import corrupt_randomly, find_file, flip_after
+from support.harness.faults.corruption import PARTS, corrupt_randomly, find_file, flip_after
 from support.harness.faults.cpu_quota import starve_process_group
 
 MONTH = 30 * 24 * HOUR
@@ -126,7 +126,10 @@ class Faults:
 
     def inject_corrupt_file(self, node: Node, rng: random.Random) -> Iterator[None]:
         self._site.stop(node)
-        corrupt_randomly(find_file(self._site.get_storage_directory(node), rng.choice(self._site.parts)), rng)
+        directory = self._site.get_storage_directory(node)
+        # A node may not have written its first checkpoint yet. It always has the other parts.
+        parts = [part for part in self._site.parts if part != "checkpoint" or any(directory.glob(PARTS[part]))]
+        corrupt_randomly(find_file(directory, rng.choice(parts)), rng)
         yield
         self._site.start(node)
 
