@@ -84,6 +84,10 @@ int sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *unti
   return real(semaphore, clock, &at);
 }
 
+int sem_timedwait(sem_t *restrict semaphore, const struct timespec *restrict until) {
+  return sem_clockwait(semaphore, CLOCK_REALTIME, until);
+}
+
 int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *until) {
   static int (*real)(pthread_cond_t *, pthread_mutex_t *, const struct timespec *);
   if (real == nullptr)
