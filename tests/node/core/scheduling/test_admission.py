@@ -58,6 +58,17 @@ async def test_patient_batch_completes_in_short_iterations(cost, batch):
     assert not ABANDON_CALLBACKS
 
 
+@pytest.mark.parametrize("cost", [0.001, 0.003])
+async def test_third_batch_of_costly_requests_fits_a_short_iteration(cost):
+    process = Process(cost)
+    results = asyncio.gather(*process.send(600))
+    batches = []
+    while not results.done():
+        await asyncio.sleep(0)
+        batches.append(len(process.started) - sum(batches))
+    assert [size for size in batches if size][2] * cost <= 0.0125
+
+
 async def test_moderate_load_never_waits_even_on_a_slow_host():
     process = Process()
     for count in [*range(BATCH_MAX // 2 + 1)] * 3:
