@@ -9,7 +9,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 
 import aiohttp
@@ -43,11 +43,11 @@ SETUP = (
 )
 READ = ("kv/a",)
 WRITE = ("kv/w{}", "PUT", '{"value": "x"}')
-COSTLY_WRITE = ("kv/w{}", "PUT", json.dumps({f"field{number}": "x" for number in range(200)}))
-"""A write that lowers the capacity, because the audit log hashes each field.
+COSTLY_WRITE = ("kv/w{}", "PUT", json.dumps({f"field{number}": "x" for number in range(500)}))
+"""A write that lowers the capacity in place of busy programs, because the audit log hashes each field.
 
-Retries triple the dials, which would otherwise saturate the CPU of the generator, HAProxy and the probes. More busy
-programs would slow down the probes too, until a login takes half of its timeout without any overload.
+Retries triple the dials, which saturate the CPU of the generator and HAProxy unless the capacity is very low. Enough
+busy programs for that would make a probe's login take half of its timeout without any overload.
 """
 LOGIN = ("auth/people/login/admin", "POST", '{"password": "right"}')
 # Each probe is a path, a body and a timeout in seconds.
@@ -191,18 +191,18 @@ async def overload_loop(drill: Drill) -> None:
     for path, fields in SETUP:
         cluster.root(leader, "POST", path, fields)
     token = cluster.root(leader, "POST", "auth/token/create", {"policies": ["app"]}).body["auth"]["client_token"]
-    drill.closing.enter_context(slow_down_servers(count_server_processes(drill)))
-    OpenLoop(
-        program, [port], token, "kv/a"
-    ).measure_capacity()  # a cold cluster's capacity is too low to cause overload
+    process_count = count_server_processes(drill)
+    OpenLoop(program, [port], token, *READ).measure_capacity()  # a cold cluster's capacity is too low to cause overload
     leaderships = count_leaderships(drill)
     unserved_count = 0
     with log_raft_events(drill):
         for number in drill.rounds():
             burst = BURSTS[number % len(BURSTS)]
             load = OpenLoop(program, [port], token, *burst.request, addresses=burst.addresses, retries=burst.retries)
-            unserved_count += await run_burst(drill, load, burst)
+            with nullcontext() if burst.request is COSTLY_WRITE else slow_down_servers(process_count):
+                unserved_count += await run_burst(drill, load, burst)
         assert unserved_count, "there was no overload, so the drill has shown nothing"
+        drill.closing.enter_context(slow_down_servers(process_count))
         for request, addresses, count in ((READ, 20, 0), (WRITE, 1, 0), (LOGIN, 1, STORM_LOGINS)):
             patient_load = OpenLoop(program, [port], token, *request, addresses=addresses, timeout=60)
             await asyncio.to_thread(run_patient_batch, patient_load, count)
