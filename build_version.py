@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 # `make release VERSION=...` writes these two lines.
-RELEASE = "0.9.0"
-RELEASE_SOURCE_SHA256 = "582920c2378e16e96e665d8abe72a3b3ca57ba1bbd9290008406d5f62336c4fd"
+RELEASE = "0.10.0"
+RELEASE_SOURCE_SHA256 = "c601de767840371d819f055a3bf85272ff62c229017e352d975a1126677d4b62"
 
 SOURCE_DIRECTORIES = ("client", "cluster", "node", "storage")
 
