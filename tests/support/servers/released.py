@@ -17,6 +17,7 @@ RELEASE_COMMITS = {
     "0.7.0": "707d4c0",
     "0.8.0": "14ba79d",
     "0.9.0": "5a070e7",
+    "0.10.0": "49a74e1",
 }
 PREVIOUS = RELEASE_COMMITS["0.9.0"]
 """The only release that a running cluster of this version mixes with."""
