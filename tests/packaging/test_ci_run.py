@@ -47,7 +47,8 @@ def commit_all(directory):
 
 def run_ci(directory, make, *stages, **variables):
     if not (directory / ".ci").exists():
-        shutil.copytree(Path(__file__).parents[2] / ".ci", directory / ".ci")
+        progress = shutil.ignore_patterns("results", "sweep")  # a run would continue where the real one stopped
+        shutil.copytree(Path(__file__).parents[2] / ".ci", directory / ".ci", ignore=progress)
         (directory / "apt-get").symlink_to(shutil.which("true"))  # so that no stage installs a program
         (directory / ".gitignore").write_text("/make\n/run\n")
         commit_all(directory)
