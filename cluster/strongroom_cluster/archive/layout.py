@@ -47,6 +47,8 @@ class ArchiveOrigin:
     cluster_name: str
     seal: Mapping[str, Any]
     key_term: int
+    primary_position: tuple[str, int, int] | None = None
+    """For a secondary site, the cluster ID of its primary, and the index and term of the last entry that it has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +118,8 @@ def encode_meta(
         "seal": dict(origin.seal),
         "keyring": {"term": origin.key_term},
     }
+    if origin.primary_position is not None:
+        meta["primary_position"] = origin.primary_position
     return json.dumps(meta, indent=2).encode() + b"\n"
 
 

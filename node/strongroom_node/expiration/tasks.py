@@ -75,6 +75,10 @@ class TaskStore:
         """Return the current state of a task, or None."""
         return self.view.get_cached("task/" + key, decode_task)
 
+    def list_keys(self, accessor: str) -> list[str]:
+        """Return the keys of a mount's tasks."""
+        return [f"{accessor}/{name}" for name in self.view.walk(f"task/{accessor}/")]
+
     def count(self, tx: Transaction, accessor: str, kind: str) -> int:
         """Count a mount's tasks of one kind, including uncommitted ones."""
         return len(tx.for_view(self.view).walk(f"task/{build_task_key(accessor, kind, '')}"))

@@ -351,6 +351,11 @@ def unlink_child(tx: Transaction, parent: str, child: str) -> None:
     tx.delete(f"{keys.GROUP_PARENT}{child}/{parent}")
 
 
+def is_alias_in_use(tx: Transaction, alias: Alias) -> bool:
+    """Return whether a group has this alias, or another with its mount and name."""
+    return any(tx.get(key) is not None for key in (keys.GROUP_ALIAS + alias.id, _build_alias_key(alias)))
+
+
 def _build_alias_key(alias: Alias) -> str:
     return f"{keys.GROUP_ALIAS_NAME}{alias.mount_accessor}/{keys.encode_name(alias.name)}"
 

@@ -77,7 +77,12 @@ _decode_resource: Final = msgspec.msgpack.Decoder(SCIMResource).decode
 
 def get_client(source: RecordReader, name: str) -> SCIMClient | None:
     """Return the client with this name, or None."""
-    return source.get_cached(CLIENT + keys.encode_name(name), _decode_client)
+    return get_client_by_key(source, keys.encode_name(name))
+
+
+def get_client_by_key(source: RecordReader, key: str) -> SCIMClient | None:
+    """Return the client with this key below `CLIENT`, or None."""
+    return source.get_cached(CLIENT + key, _decode_client)
 
 
 def get_client_by_principal(source: RecordReader, entity_id: str) -> SCIMClient | None:

@@ -7,6 +7,7 @@ import structlog
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mount_manager import require_removable
+from strongroom_node.core.mounts.trash import erase_mount_data
 from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.identity.mfa.records import LOGIN_EXPIRY_PREFIX, LOGIN_PREFIX
 from strongroom_node.lease_index.index import DETACHED_INDEX, POSTPONED_INDEX
@@ -25,11 +26,17 @@ if TYPE_CHECKING:
 _LEASE_PREFIXES: Final = ("id", "due", "token", "irrevocable", POSTPONED_INDEX, DETACHED_INDEX, "entity")
 """The leases and their indexes below `lease/`. The scheduled tasks there resume after a restore."""
 
-_SESSION_PREFIXES: Final = (
-    *("token/accessor", "token/parent", "cubbyhole", "shares"),
-    *("oidc/grant", f"mfa/{LOGIN_PREFIX}", f"mfa/{LOGIN_EXPIRY_PREFIX}"),
+_GRANT_PREFIXES: Final = ("oidc/grant", f"mfa/{LOGIN_PREFIX}", f"mfa/{LOGIN_EXPIRY_PREFIX}")
+"""The OIDC provider's codes and access tokens, and the logins that wait for MFA."""
+
+_SESSION_PREFIXES: Final = ("token/accessor", "token/parent", "cubbyhole", "shares", *_GRANT_PREFIXES)
+"""What tokens leave behind, and the grants."""
+
+SESSION_DIRECTORIES: Final = tuple(
+    f"{prefix.removesuffix('/')}/"
+    for prefix in (*(f"lease/{each}" for each in _LEASE_PREFIXES), "token/id", *_SESSION_PREFIXES)
 )
-"""What tokens leave behind, the OIDC provider's codes and access tokens, and the logins that wait for MFA."""
+"""Everything that a deleted namespace never gets back."""
 
 _log = structlog.get_logger("core")
 
@@ -41,6 +48,23 @@ def require_deletable(components: Components) -> None:
     """
     for mount in components.mounts.all().values():
         require_removable(components, mount)
+
+
+def is_being_erased(tree: NamespaceTree, record: NamespaceRecord) -> bool:
+    """Return whether a namespace's deletion may have erased some of its data. Its leases go first."""
+    if not record.tainted:
+        return False
+    return not (tree.trash.has_window(record) or tree.store.create_scope(record.id).view("lease/id/").walk(limit=1))
+
+
+async def revoke_sessions(tree: NamespaceTree, namespace_id: str) -> None:
+    """Revoke the tokens and grants of a namespace whose deletion a restore has canceled."""
+    with tree.keep_open(namespace_id) as runtime:
+        scope = runtime.components.scope
+        await runtime.components.tokens.revoke(*scope.view("token/id/").walk())
+    for prefix in _GRANT_PREFIXES:
+        await erase_mount_data(scope.view(f"{prefix.removesuffix('/')}/"))
+    tree.evict(namespace_id)
 
 
 async def advance_deletion(tree: NamespaceTree, runtime: NamespaceRuntime, record: NamespaceRecord) -> bool:

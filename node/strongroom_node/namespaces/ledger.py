@@ -7,7 +7,7 @@ two due times.
 """
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import StrEnum
@@ -19,7 +19,9 @@ from msgspec.structs import replace
 
 from strongroom_cluster.fsm import list_generation_classes
 from strongroom_node.core.mounts.periodic import PERIODIC_INTERVAL_SECONDS
+from strongroom_node.core.mounts.table import BUILT_IN_PATHS
 from strongroom_node.expiration.clock_steps import encode_write_time, iter_future_dated_entries
+from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.lease_index.index import build_due_key, parse_due_key
 from strongroom_node.namespaces.limits import ZERO_USAGE, Usage, find_exceeded_limit, summarize_write
 from strongroom_node.namespaces.store import PREFIX, NamespaceRecord, NamespaceStore, build_not_found_error
@@ -37,6 +39,8 @@ _BYTE_LIMIT_EXEMPT_REQUEST: Final = Request(Operation.DELETE, "")
 
 It replaces `CURRENT_REQUEST` after a request's first write that adds bytes, so that the request cannot fail midway.
 """
+
+ENTRY_PREFIX: Final = PREFIX + "ledger/"
 
 _ENGINE_DATA_PREFIX: Final = "logical/"
 
@@ -97,9 +101,10 @@ class Ledger:
     def __init__(self, barrier: Barrier, store: NamespaceStore, now: Callable[[], float]) -> None:
         self._store = store
         self._now = now
-        self._entries = barrier.view(PREFIX + "ledger/")
+        self._entries = barrier.view(ENTRY_PREFIX)
         self._due_index = barrier.view(PREFIX + "due/")
         self._due_listeners: list[Callable[[float], None]] = []
+        self._is_suspended = False
 
     def add_due_listener(self, listener: Callable[[float], None]) -> None:
         """Call `listener` with the time of each new entry of the due index."""
@@ -114,6 +119,8 @@ class Ledger:
 
     def record_write(self, tx: Transaction) -> None:
         """Add the ledger updates for a transaction's writes. Raises TooManyRequests or NotFound to abort it."""
+        if self._is_suspended:
+            return
         by_namespace: dict[str, list[tuple[str, int, int]]] = {}
         for key, old_size, new_size in tx.list_size_changes():
             if key.startswith(NAMESPACE_PREFIX):
@@ -182,6 +189,32 @@ class Ledger:
             tx.for_view(self._due_index).put(build_due_key(new_due, name), encode_write_time(self._now()))
             for listener in self._due_listeners:
                 listener(new_due)
+
+    # --- a state that is not served yet
+
+    @contextmanager
+    def suspend_accounting(self) -> Iterator[None]:
+        """Let writes bypass the ledger. The caller must `recount` their namespaces, from the bottom up."""
+        self._is_suspended = True
+        try:
+            yield
+        finally:
+            self._is_suspended = False
+
+    async def recount(self, namespace_id: str, trashed_child_ids: Iterable[str]) -> None:
+        """Compute a namespace's usage from its keys and its children's entries, and schedule all its work."""
+        view = self._store.create_tenant_scope(namespace_id).view("")
+        usage = Usage(mounts=-len(BUILT_IN_PATHS))
+        async for keys in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR):
+            usage = usage.add(summarize_write((key, -1, view.size_of(key)) for key in keys).usage)
+        names = self._store.get_child_names_view(namespace_id)
+        for name in names.list_page():
+            usage = usage.add(self.get((names.get(name) or b"").decode()).usage).add(Usage(namespaces=1))
+        usage = usage.add(Usage(size=sum(self.get(child_id).usage.size for child_id in trashed_child_ids)))
+        with self._entries.transaction() as tx:
+            entry = self.get(namespace_id, tx)
+            self._put_entry(tx, namespace_id, entry, LedgerEntry(usage, self._now(), self._now(), entry.writes + 1))
+        await tx.commit()
 
     # --- scheduled work
 

@@ -72,6 +72,10 @@ class NamespaceTrash:
         """Return for how many seconds a tainted namespace will stay in the trash; 0 if it will be erased."""
         return float(self._open_data(tx, record).get(_WINDOW_KEY) or 0)
 
+    def has_window(self, record: NamespaceRecord) -> bool:
+        """Return whether a tainted namespace will go to the trash, by the applied state."""
+        return self._store.create_tenant_scope(record.id).view("").get_modify_index(_WINDOW_KEY) > 0
+
     def set_window(self, tx: Transaction, record: NamespaceRecord, seconds: float) -> None:
         """Set the result of `get_window`."""
         if seconds > 0:

@@ -40,6 +40,7 @@ from strongroom_storage.view import StorageView
 __all__ = ["INLINE_CHARACTERS_MAX", "PolicyNotCompiled", "PolicyStore", "StoredPolicy"]
 
 ACL_PREFIX: Final = "sys/policy/acl/"
+EXPIRY_PREFIX: Final = "sys/policy/ttl/"
 PASSWORD_PREFIX: Final = "sys/policy/password/"
 
 PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
@@ -84,7 +85,7 @@ class PolicyStore:
         self._now = now
         self._acl_policies = scope.view(ACL_PREFIX)
         self._expiry_cursor = ""
-        self._expiries = scope.view("sys/policy/ttl/")
+        self._expiries = scope.view(EXPIRY_PREFIX)
         """The expiry of each policy that has one, so that a listing need not read the policies."""
         self._password_policies = scope.view(PASSWORD_PREFIX)
         self._generator = PasswordGenerator(random_bytes)

@@ -12,6 +12,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.ha.clock.monitor import ClockMonitor
 from strongroom_node.ha.peers.exchange import Participant
 from strongroom_node.sites.admission import CoreSiteGate
+from strongroom_node.sites.state import SiteStore
 
 
 def get_node_info(components: Components, *, is_removed: bool = False) -> NodeInfo:
@@ -32,12 +33,14 @@ def get_node_info(components: Components, *, is_removed: bool = False) -> NodeIn
     )
 
 
-def build_snapshot_source(components: Components, seal_manager: SealManager) -> SnapshotSourceMetadata:
+def build_snapshot_source(components: Components, seal_manager: SealManager, site: SiteStore) -> SnapshotSourceMetadata:
     """Return the metadata that describes this cluster in a snapshot archive."""
     info = get_node_info(components)
     seal = seal_manager.get_seal_status()
     seal_config = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
-    return SnapshotSourceMetadata(PRODUCT_VERSION, info.cluster_id, info.cluster_name, seal_config)
+    applied = site.read_progress().position
+    position = None if applied.site in {"", info.cluster_id} else (applied.site, applied.index, applied.term)
+    return SnapshotSourceMetadata(PRODUCT_VERSION, info.cluster_id, info.cluster_name, seal_config, position)
 
 
 def build_health_status(

@@ -10,6 +10,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import RecordCheck, Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.restore.rules import RestoreRules
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
@@ -156,6 +157,8 @@ class EngineType:
     A method that sets this must verify a credential before its first await. A lockout that starts later does not
     reject the login, which may already have consumed its credential.
     """
+    restore: RestoreRules | None = None
+    """Which records a restore takes from the snapshot. Without it, an enabled mount is not restored at all."""
 
     def build_use_limit_checks(self, mount: Mount) -> tuple[RecordCheck[Any], ...]:
         """Return the check for a `token_num_uses` that the mount would ignore, if it issues only batch tokens."""

@@ -124,14 +124,6 @@ async def describe_lost_changes(tree: NamespaceTree, changed: ChangedKeys) -> Lo
     )
 
 
-async def collect_revocations(tree: NamespaceTree, keys: Iterable[bytes]) -> dict[str, LostRevocations]:
-    """Return the revocations and the lost leases behind changed keys, by namespace ID. `tree` has the later state."""
-    revocations = _RevocationCollector(tree, APIPathResolver(tree), ChangedKeys())
-    async for key in iter_time_sliced(keys):
-        revocations.add(key, is_deleted=tree.node.barrier.backend.get(key) is None)
-    return await revocations.finish()
-
-
 def _describe_finished_request(
     tree: NamespaceTree, path_resolver: APIPathResolver, change: LostChange, changed: ChangedKeys
 ) -> LostChange | None:

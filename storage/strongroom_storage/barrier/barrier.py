@@ -65,6 +65,8 @@ class Barrier:
         self._format_checks: list[Callable[[int], bool]] = []
         self._format_blocker_sources: list[Callable[[int], Iterable[str]]] = []
         self._tenant_write_hooks: list[Callable[[Transaction], None]] = []
+        self.before_next_write: Callable[[], None] | None = None
+        """Called before each transaction is opened, until it is unset. It may unset itself, and then write."""
         self.keys = BarrierKeys(backend, partial(self.generation, _KEYRING_GENERATION_NAME))
         self.fence = WriteFence()
         self.unreadable = UnreadableRecords(backend, self.open)
@@ -235,6 +237,8 @@ class Barrier:
             raise LogBusy("writes from before the barrier was sealed are still in flight")
         self.keys.require_current_root_key()
         self._log.admit()
+        if self.before_next_write is not None:
+            self.before_next_write()
 
     def submit(
         self,

@@ -60,12 +60,13 @@ OWNERS = (
         reason="only the caller's own wrapping token",
     ),
     Owner(
-        r"identity/scim/v2/\.search|sys/(activation-flags/.+|import/check-policy/.+|policies/test|trash|storage/raft/snapshot-verify)"
+        r"identity/scim/v2/\.search|sys/(activation-flags/.+|import/check-policy/.+|policies/test|trash|storage/raft/snapshot-(verify|report))"
     ),
 )
 
 BOOKKEEPING = (
     "changed/",
+    "core/lineage/",
     "core/takeover/catch-up/",
     "events/",
     "lease/task/",
@@ -73,7 +74,7 @@ BOOKKEEPING = (
     "namespaces/due/",
     "namespaces/ledger/",
 )
-"""The prefixes of what any write may add: change markers, the hold's ledger, events, scheduled tasks and a namespace's usage."""
+"""The prefixes of what any write may add: change markers, a new era, the hold's ledger, events, scheduled tasks and a namespace's usage."""
 
 WHOLE_STORE_ROUTES = re.compile(r"sys/(raw|namespaces/|replication/|storage/raft/snapshot|takeover/catch-up).*")
 """The routes that replace or delete records of every kind."""

@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.approle import login, role_fields, roles, secret_ids, tidy
 from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine
+from strongroom_node.auth.approle.restore import RESTORE_RULES
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
@@ -17,5 +18,6 @@ ENGINE = EngineType(
     renew_login=login.renew,
     periodic=tidy.run_periodic_work,
     token_records=("role/", ROLES),
+    restore=RESTORE_RULES,
     help="The role ID identifies the role, and the secret ID is its credential. They can be delivered separately.",
 )

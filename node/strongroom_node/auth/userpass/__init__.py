@@ -3,6 +3,7 @@
 from strongroom_node.auth.userpass import login, users
 from strongroom_node.auth.userpass.engine import USERS, UserpassEngine
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
     name="userpass",
@@ -15,5 +16,6 @@ ENGINE = EngineType(
     has_disposable_login_writes=True,  # a login only rehashes the password
     renew_login=login.renew,
     token_records=("users/", USERS),
+    restore=RestoreRules(users={"users/": USERS}),
     help="This method stores users and their password hashes. Usernames are not case-sensitive.",
 )

@@ -30,8 +30,9 @@ DRILL_RESULT_PREFIX: Final = f"{DRILL_RESULT_KEY}/"
 DOWNLOAD_KEY: Final = "core/raft/snapshot-download"
 """The record with the time at which a client last downloaded a snapshot."""
 
-DISCARDED_KEY: Final = "core/raft/restore-discarded"
-"""The people and credentials that restores have removed although no one had deleted them; see `restore/discards.py`."""
+RESTORE_PREFIX: Final = "core/raft/restore-"
+"""The records that describe the latest restore, which the next one does not take from its snapshot."""
+RESTORE_REPORT_PREFIX: Final = f"{RESTORE_PREFIX}report/"
 
 ROLL_LOCK_KEY: Final = "core/raft/roll-lock"
 """The lock of a rolling restart. It is never restored, because no command would release it."""

@@ -23,6 +23,7 @@ from strongroom_node.core.approvals.records import (
 from strongroom_node.core.wrapping import INVALID_TOKEN, ResponseWrapper, WrapRecord
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
 from strongroom_node.sdk.response import WrapInfo
+from strongroom_node.sdk.restore.rules import RestoreRules
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import CONTROL_GROUP_POLICY
 from strongroom_node.tokens.store import TokenStore
@@ -38,7 +39,7 @@ PENDING_PER_CLIENT_MAX: Final = 32
 _REMOVALS_MAX: Final = 64
 """The maximum number of obsolete index entries that one new request removes."""
 
-_PREFIX: Final = "sys/control-group/"
+PREFIX: Final = "sys/control-group/"
 _CUBBYHOLE_PREFIX: Final = "cubbyhole/"
 _INDEX_PREFIX: Final = "pending/"
 _CONFIG_KEY: Final = "config"
@@ -46,12 +47,14 @@ _RECORD_SUFFIX: Final = "/approval"
 _DATA_SUFFIX: Final = "/approval-data"
 _REQUEST_SUFFIX: Final = "/approval-call"
 
+RESTORE_RULES: Final = RestoreRules(data=(_CONFIG_KEY,), credentials=(_INDEX_PREFIX,))
+
 
 class ApprovalStore:
     """The pending requests of one namespace, by the salted ID of their wrapping token. `now` returns Unix seconds."""
 
     def __init__(self, scope: Scope, tokens: TokenStore, wrapping: ResponseWrapper, now: Callable[[], float]) -> None:
-        self.view = scope.view(_PREFIX)
+        self.view = scope.view(PREFIX)
         self._cubbyholes = scope.view(_CUBBYHOLE_PREFIX)
         self._tokens = tokens
         self._wrapping = wrapping
@@ -168,7 +171,7 @@ class ApprovalStore:
 
 def parse_index_key(storage_key: str) -> str:
     """Return the salted ID of the wrapping token if a key of a namespace is an entry of the index, or else ""."""
-    return _get_token_key(storage_key) if storage_key.startswith(_PREFIX + _INDEX_PREFIX) else ""
+    return _get_token_key(storage_key) if storage_key.startswith(PREFIX + _INDEX_PREFIX) else ""
 
 
 def build_record_key(token_key: str) -> str:

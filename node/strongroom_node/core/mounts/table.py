@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from strongroom_node.core.mounts.trash import MountTrash, TrashedMount
+from strongroom_node.core.mounts.trash import TRASH_PREFIX, MountTrash, TrashedMount
 from strongroom_node.problems.redaction import quote_input
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.mount import Mount, MountConfig
@@ -21,7 +21,12 @@ _NAMESPACE_CONFLICT_MESSAGE = (
     "path is already in use by the namespace {}/; a mount cannot be created in or moved to another namespace"
 )
 
+BUILT_IN_PATHS = ("sys/", "cubbyhole/", "identity/", "auth/token/")
+"""The mounts that every namespace has."""
+
 _STORAGE_PREFIXES = ("mounts/", "auth/")
+TABLE_PREFIXES = (*(f"core/{prefix}" for prefix in _STORAGE_PREFIXES), TRASH_PREFIX)
+"""Where a namespace stores its table and its trash."""
 
 
 def generate_accessor(kind: str) -> str:
@@ -158,6 +163,10 @@ class MountTable:
             and tx.for_view(self._child_namespace_names).get(name) is not None
         ):
             raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(name))
+        self.put_entry(tx, mount)
+
+    def put_entry(self, tx: Transaction, mount: Mount) -> None:
+        """Write an entry whose path the caller knows to be free."""
         tx.for_view(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
 
     def require_path_available_in_transaction(self, tx: Transaction, path: str, own_uuid: str = "") -> None:

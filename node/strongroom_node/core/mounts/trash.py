@@ -14,6 +14,8 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_storage.transaction import DELETE_TREE_KEYS_MAX, Transaction
 from strongroom_storage.view import DecodedRecord, StorageView
 
+TRASH_PREFIX = "core/trash/"
+
 _log = structlog.get_logger("core")
 
 
@@ -33,7 +35,7 @@ class MountTrash:
 
     def __init__(self, open_view: Callable[[str], StorageView]) -> None:
         self._open_view = open_view
-        self._view = open_view("core/trash/")
+        self._view = open_view(TRASH_PREFIX)
         self._cached: dict[str, DecodedRecord[TrashedMount]] = {}
 
     def list_entries(self) -> list[TrashedMount]:

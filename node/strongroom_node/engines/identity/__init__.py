@@ -1,11 +1,14 @@
 """The `identity/` API: entities, aliases, groups, OIDC and MFA. The records are in the `identity` package."""
 
 from collections.abc import Callable, Collection
+from typing import Final
 
 from strongroom_node.engines.identity import entity, entity_alias, group, group_alias, lookup, merge, mfa, scim
 from strongroom_node.engines.identity.engine import AuthorizerSource, FindVaultGrant, IdentityEngine
 from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
 from strongroom_node.engines.identity.oidc import run_periodic_cleanup, run_periodic_work
+from strongroom_node.engines.identity.oidc import store as oidc_store
+from strongroom_node.engines.identity.oidc.grants import GRANT_PREFIX
 from strongroom_node.engines.identity.role_id_aliases import rehash_role_id_aliases
 from strongroom_node.identity.offboarding import Offboarder
 from strongroom_node.identity.records import Entity
@@ -13,6 +16,7 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.restore.rules import RestoreRules
 from strongroom_storage.transaction import Transaction
 
 PATHS = (
@@ -33,6 +37,20 @@ async def _run_periodic_work(engine: IdentityEngine) -> float:
     due_time = await run_periodic_work(engine)
     await rehash_role_id_aliases(engine)
     return due_time
+
+
+_OIDC_RESTORE_RULES: Final = RestoreRules(
+    data=(oidc_store.CONFIG.prefix,),
+    roles={
+        "role/": oidc_store.ROLES,
+        "scope/": oidc_store.SCOPES,
+        "assignment/": oidc_store.ASSIGNMENTS,
+        "provider/": oidc_store.PROVIDERS,
+    },
+    returning={"key/": oidc_store.KEYS, "client/": oidc_store.CLIENTS},
+    credentials=(oidc_store.ROTATION_INDEX, oidc_store.CLIENT_IDS, GRANT_PREFIX),
+)
+"""These apply below `oidc/`. The engine's other records belong to the package `identity`."""
 
 
 def declare_identity_engine(
@@ -71,6 +89,7 @@ def declare_identity_engine(
         periodic=_run_periodic_work,
         periodic_during_takeover_hold=run_periodic_cleanup,
         built_in_mount_only=True,
+        restore=_OIDC_RESTORE_RULES,
         help="A login creates an entity with an alias. Operators assign names, metadata and policies to "
         "entities and groups.",
     )

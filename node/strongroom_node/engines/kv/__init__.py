@@ -19,6 +19,7 @@ from strongroom_node.engines.kv.engine import KVEngine, is_versioned
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.restore.rules import RestoreRules
 
 VERSIONED_PATHS: Final = (
     *config.PATHS,
@@ -54,6 +55,7 @@ ENGINE = EngineType(
     periodic=_run_periodic_work,
     periodic_during_takeover_hold=_run_periodic_work,
     announce_unmount=events.emit_unmount,
+    restore=RestoreRules(data=("",)),
     help="Stores secrets as JSON objects. With the option version=2, every write creates a version that "
     "can be read, deleted, undeleted and destroyed individually.",
 )

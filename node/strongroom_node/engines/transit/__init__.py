@@ -15,6 +15,7 @@ from strongroom_node.engines.transit import (
     wrapping,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.restore import RESTORE_RULES
 from strongroom_node.engines.transit.rotation import rotate_due_keys
 from strongroom_node.sdk.engine import EngineType
 
@@ -37,6 +38,7 @@ ENGINE = EngineType(
         *tools.PATHS,
     ),
     periodic=rotate_due_keys,
+    restore=RESTORE_RULES,
     help="Keys stay in the engine: callers send the data to encrypt, decrypt, sign or verify. Rotating a "
     "key adds a version. Older versions still decrypt until they are disallowed or trimmed.",
 )

@@ -20,6 +20,7 @@ CATCH_UP_PREFIX: Final = "core/takeover/catch-up/"
 _SOURCE_KEY: Final = "source"
 _WRITES: Final = "writes/"
 _LEASES: Final = "leases/"
+CLIENT_CHANGE_PREFIXES: Final = (CATCH_UP_PREFIX + _WRITES, CATCH_UP_PREFIX + _LEASES)
 
 
 class CatchUpSource(msgspec.Struct, frozen=True):

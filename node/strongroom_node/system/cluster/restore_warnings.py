@@ -23,8 +23,8 @@ _HOLD_EXPLANATION: Final = (
 )
 
 FOREIGN_SNAPSHOT_WARNING: Final = (
-    f"The snapshot is another cluster's, so this cluster is on hold: it {_HOLD_EXPLANATION} Whatever was revoked there"
-    " since the snapshot is valid here."
+    f"This cluster does not descend from the snapshot, which may be another cluster's, so it is on hold: it"
+    f" {_HOLD_EXPLANATION} Whatever was revoked since the snapshot is valid here."
 )
 
 

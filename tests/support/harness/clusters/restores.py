@@ -53,7 +53,20 @@ class RestoringNode(RaftNode):
     async def restore(self, archive: bytes, *, force=False, **fields) -> str:
         """Restore a snapshot, and return the warning."""
         response = await self.request("update", SNAPSHOT + ("-force" if force else ""), upload=Body(archive), **fields)
-        return "" if response is None else response.warnings[0]
+        return "" if response is None else "\n".join(response.warnings)
+
+    async def read_report(self) -> dict:
+        """Return the lists of the latest restore's report that are not empty, relative to `prefix`."""
+        return self._select_paths(decode_data(await self.request("read", f"{SNAPSHOT}-report")))
+
+    async def preview(self, archive: bytes, **fields) -> dict:
+        """Return the report of a dry run, like `read_report`."""
+        response = await self.request("update", f"{SNAPSHOT}-preview", upload=Body(archive), **fields)
+        return self._select_paths(decode_data(response))
+
+    def _select_paths(self, report: dict) -> dict:
+        lists = {outcome: paths for outcome, paths in report.items() if isinstance(paths, list) and paths}
+        return {outcome: [path.replace(self.prefix, "") for path in paths] for outcome, paths in lists.items()}
 
     async def unseal_again(self, share: str = "") -> None:
         """Unseal the node after a restore has replaced its keys, and wait for its duties."""

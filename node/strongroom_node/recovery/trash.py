@@ -1,7 +1,7 @@
-"""Apply the later decisions to what is in the snapshot's trash, but was brought back and used since.
+"""Repeat the later revocations in what is in the recovered state's trash, but was brought back and used since.
 
 Otherwise a second undo would revive what was revoked after the first. Only a served mount or namespace can be changed,
-so these leave the restored state's trash while the decisions are applied, under paths that are certainly free.
+so these leave the trash while the revocations are repeated, under paths that are certainly free.
 """
 
 from collections.abc import AsyncIterator
@@ -9,37 +9,35 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from msgspec.structs import replace
 
+from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.namespaces.tokens import revoke_batch_tokens
 from strongroom_node.namespaces.trash import TrashedNamespace
 from strongroom_node.namespaces.tree import NamespaceTree
-from strongroom_node.restore.comparison import Comparison, NamespaceComparison
-from strongroom_node.restore.decisions import iter_changed_namespaces
-from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.restore.contents import open_mount_table
 from strongroom_node.sites.loss_replay import replay_lost_revocations
 from strongroom_node.sites.loss_report import LossReport
 
 
-@asynccontextmanager
-async def open_trash(restored: NamespaceTree, current: NamespaceTree) -> AsyncIterator[bool]:
-    """Serve the restored entries that were brought back since, until the block ends. Yield whether there are any."""
-    records = Comparison(restored.node.barrier, current.node.barrier)
+async def replay_in_trash(restored: NamespaceTree, current: NamespaceTree, losses: LossReport) -> None:
+    """Replay a report in the trash, but not its lost leases, which nothing would revoke there."""
     async with AsyncExitStack() as stack:
-        entries = await _list_reused_namespaces(restored, current)
-        async for entry in iter_time_sliced(entries):
+        namespace_entries = await _list_reused_namespaces(restored, current)
+        for entry in namespace_entries:
             await stack.enter_async_context(_serve_namespace(restored, entry))
-        is_open = bool(entries)
-        async for namespace in iter_changed_namespaces(restored, current, records):
-            async for mount_entry in iter_time_sliced(_list_reused_mounts(namespace)):
-                await stack.enter_async_context(_serve_mount(restored, namespace.restored.namespace.id, mount_entry))
-                is_open = True
-        yield is_open
-
-
-async def replay_in_trash(restored: NamespaceTree, losses: LossReport) -> None:
-    """Replay a report while the trash is open, but not its lost leases, which nothing would revoke there."""
-    revocations = {key: replace(each, leases=[], accounts=[]) for key, each in losses.revocations.items()}
-    await replay_lost_revocations(restored, LossReport(revocations=revocations))
+        mount_entries = [
+            (namespace_id, mount_entry)
+            for namespace_id in losses.revocations
+            if restored.store.find_by_id(namespace_id) is not None
+            for mount_entry in _list_reused_mounts(
+                *(open_mount_table(tree, namespace_id) for tree in (restored, current))
+            )
+        ]
+        for namespace_id, mount_entry in mount_entries:
+            await stack.enter_async_context(_serve_mount(restored, namespace_id, mount_entry))
+        if namespace_entries or mount_entries:
+            revocations = {key: replace(each, leases=[], accounts=[]) for key, each in losses.revocations.items()}
+            await replay_lost_revocations(restored, LossReport(revocations=revocations))
 
 
 async def _list_reused_namespaces(restored: NamespaceTree, current: NamespaceTree) -> list[TrashedNamespace]:
@@ -54,15 +52,14 @@ async def _list_reused_namespaces(restored: NamespaceTree, current: NamespaceTre
     return sorted(entries, key=lambda entry: len(entry.record.ancestors))
 
 
-def _list_reused_mounts(namespace: NamespaceComparison) -> list[TrashedMount]:
+def _list_reused_mounts(restored: MountTable, current: MountTable) -> list[TrashedMount]:
     """Return the entries whose mounts exist now or were disabled again."""
-    mounts = namespace.current_mounts
-    current_entries = {entry.mount.accessor: entry for entry in mounts.trash.list_entries() if entry.expires_at}
+    current_entries = {entry.mount.accessor: entry for entry in current.trash.list_entries() if entry.expires_at}
     return [
         entry
-        for entry in namespace.restored.mounts.trash.list_entries()
+        for entry in restored.trash.list_entries()
         if entry.expires_at
-        and (mounts.get_by_accessor(entry.mount.accessor) or current_entries.get(entry.mount.accessor, entry) != entry)
+        and (current.get_by_accessor(entry.mount.accessor) or current_entries.get(entry.mount.accessor, entry) != entry)
     ]
 
 
@@ -71,7 +68,7 @@ async def _serve_namespace(tree: NamespaceTree, entry: TrashedNamespace) -> Asyn
     with tree.store.transaction() as tx:
         tree.trash.restore(tx, entry, f"*{entry.record.id}/")
     yield
-    record = tree.store.get(entry.record.id) or entry.record  # it may have a later lock
+    record = tree.store.get(entry.record.id) or entry.record
     with tree.store.transaction() as tx:
         revoke_batch_tokens(tx, tree.store.create_scope(record.id))
     with tree.store.transaction() as tx:  # the ledger rejects a write to a namespace together with its move

@@ -1,0 +1,1 @@
+"""How a restore treats an engine's records. See docs/design/backups.md#credentials-stay."""
