@@ -3,6 +3,7 @@
 from strongroom_node.engines.database import connections, credentials, roles, root, static_roles, unleased
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.records import CONFIGS
+from strongroom_node.engines.database.restore import RESTORE_RULES
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
@@ -16,6 +17,7 @@ ENGINE = EngineType(
     periodic=DatabaseEngine.close_idle_sessions,
     periodic_during_takeover_hold=DatabaseEngine.close_idle_sessions,
     record_checks=(connections.RECORD_CHECK, roles.RECORD_CHECK),
+    restore=RESTORE_RULES,
     help="Applications request a database user and password instead of storing one. The user is deleted "
     "when its lease expires. Static roles rotate the passwords of existing users.",
 )
