@@ -21,6 +21,7 @@ from strongroom_node.engines.pki.paths import (
     tidy,
     urls,
 )
+from strongroom_node.engines.pki.restore import RESTORE_RULES
 from strongroom_node.sdk.engine import EngineType
 
 
@@ -67,6 +68,7 @@ ENGINE = EngineType(
     periodic=run_periodic_work,
     periodic_during_takeover_hold=run_periodic_work_during_takeover_hold,
     record_checks=(roles.RECORD_CHECK,),
+    restore=RESTORE_RULES,
     help="Generate or import a CA, and write a role that defines what may be issued. Then call `issue` "
     "for a private key with its certificate, or `sign` to sign a CSR.",
 )

@@ -396,7 +396,7 @@ def _sign_delta(
     return DeltaCRL(number=number, this_update=validity[0], next_update=validity[1], der=signed)
 
 
-async def refresh_crls(engine: PKIEngine) -> float:
+async def refresh_crls(engine: PKIEngine, *, skips_external_keys: bool = False) -> float:
     """Rebuild CRLs that expire soon and delta CRLs that are due. Return when the next rebuild is due.
 
     Also rebuild a CRL that lacks an entry because the node that handled the revocation stopped before the rebuild,
@@ -408,7 +408,8 @@ async def refresh_crls(engine: PKIEngine) -> float:
     rebuild_lead_seconds, due = min(grace, parse_duration(config.expiry) / 2), math.inf
     for ca_id in map_cas_to_issuers(engine):
         await asyncio.sleep(0)  # the signer lookup scans all issuers for each CA
-        if find_revocation_signer(engine, ca_id) is None:
+        revocation_signer = find_revocation_signer(engine, ca_id)
+        if revocation_signer is None or (skips_external_keys and revocation_signer.signer.is_external):
             continue
         manifest, delta = load_crl_manifest(engine, ca_id), load_delta_crl(engine, ca_id)
         defers_rebuilds = config.auto_rebuild or config.disable

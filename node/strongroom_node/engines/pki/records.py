@@ -231,6 +231,11 @@ class CRLConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unified_crl: bool = False
     unified_crl_on_existing_paths: bool = False
 
+    def needs_rebuild_after(self, before: CRLConfig) -> bool:
+        """Return whether the CRLs that were built under an earlier configuration do not fit this one."""
+        has_other_content = (before.disable, before.enable_delta) != (self.disable, self.enable_delta)
+        return has_other_content or (before.auto_rebuild and not self.auto_rebuild)
+
 
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_directory: Final = msgspec.msgpack.Decoder(NameDirectory).decode

@@ -75,7 +75,7 @@ async def find_signing_issuer(engine: PKIEngine, certificate: ParsedCertificate)
 
 
 async def revoke_certificate(
-    engine: PKIEngine, certificate: ParsedCertificate, issuer_id: str, reason: int = 0
+    engine: PKIEngine, certificate: ParsedCertificate, issuer_id: str, reason: int = 0, *, waits_for_crl: bool = True
 ) -> Response | None:
     """Revoke a certificate and, unless `auto_rebuild` is set, wait for a CRL that lists it. Idempotent."""
     serial, config, now = format_serial_key(certificate.serial_number), engine.get_crl_config(), engine.now()
@@ -118,7 +118,8 @@ async def revoke_certificate(
         propagate_revocation(engine, tx, certificate)
     await tx.commit()
     response = Response(data={**describe_revocation(revocation), "state": "revoked"})
-    response.warnings += await ensure_on_crl(engine, signer.ca_id, not_after, serial)
+    if waits_for_crl:
+        response.warnings += await ensure_on_crl(engine, signer.ca_id, not_after, serial)
     if not has_crl_sign(signer.certificate):
         response.warn(NO_CRL_SIGN_WARNING.format(signer_id))
     return response

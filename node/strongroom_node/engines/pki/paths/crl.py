@@ -235,9 +235,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
         del reasons["max_crl_entries"]
     warnings = list_ignored_setting_warnings(request, after, reasons)
     response = Response(data=records.describe_record(after), warnings=warnings)
-    if (before.disable, before.enable_delta) != (after.disable, after.enable_delta) or (
-        before.auto_rebuild and not after.auto_rebuild
-    ):
+    if after.needs_rebuild_after(before):
         try:
             response.warnings += (await _rebuild_crls(engine, delta=False)).warnings
         except RequestError as error:

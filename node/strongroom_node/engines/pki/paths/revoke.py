@@ -101,13 +101,13 @@ async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, is
         return Response(warnings=[_ISSUER_DELETED])
 
 
-async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
+async def complete_deferred_revocations(engine: PKIEngine, *, waits_for_crl: bool = True) -> list[str]:
     """Complete the deferred revocations of certificates whose issuer has been imported again. Return warnings."""
     warnings: list[str] = []
     async for serial in iter_time_sliced(engine.view.list_page(DEFERRED_REVOCATION_PREFIX)):
         try:
             if stored := find_stored_certificate(engine, int(serial, 16)):
-                await revoke_certificate(engine, *stored)
+                await revoke_certificate(engine, *stored, waits_for_crl=waits_for_crl)
         except IssuerMissing:
             continue
         except BadRequest as error:
