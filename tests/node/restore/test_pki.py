@@ -4,11 +4,13 @@ from base64 import b64encode
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
+from support.fakes.hsm import FakeHSM
 
-from strongroom_node.engines.pki import ENGINE, restore
+from strongroom_node.engines.pki import ENGINE, restore, run_periodic_work
 
 pytestmark = pytest.mark.integration
 
@@ -67,6 +69,11 @@ async def query_ocsp(node, issued: dict) -> str:
 
 async def list_ids(node, kind: str) -> list[str]:
     return (await node.request("list", f"{node.prefix}pki/{kind}")).data["keys"]
+
+
+async def run_periodic(node) -> None:
+    components = node.core.components
+    await run_periodic_work(components.router.get_route(components.mounts.get("pki/")).engine)
 
 
 def list_storage_keys(node) -> list[str]:
@@ -214,6 +221,68 @@ async def test_revocation_that_waited_for_a_deleted_issuer_completes_when_the_is
     assert all(map(ENGINE.restore.is_declared, list_storage_keys(node)))
     await node.restore(archive)
     assert await list_revoked_serials(node) == parse_serials(issued)
+
+
+async def test_restore_calls_no_hsm_and_the_periodic_work_then_publishes_the_crl(monkeypatch, root_node):
+    node = root_node
+    hsm = FakeHSM.install(monkeypatch)
+    await node.write("sys/mounts/pki", type="pki")
+    await node.write("pki/roles/r", allow_any_name=True, key_type="ec", ttl="1h")
+    reference = await hsm.register(node, "ca", ec.generate_private_key(ec.SECP256R1()), ["pki"])
+    await node.write("pki/root/generate/kms", common_name="ca", ttl="700h", external_key_ref=reference)
+    issued = await issue(node)
+    archive = await node.save()
+    await node.delete("pki/root")
+    await revoke(node, issued)
+    calls = hsm.calls
+    await node.preview(archive)  # after a restore, the periodic work would start at once
+    assert hsm.calls == calls
+    await node.restore(archive)
+    await run_periodic(node)
+    assert await list_revoked_serials(node) == parse_serials(issued)
+
+
+@pytest.mark.parametrize("rotations", [0, 5])
+async def test_erased_mount_gets_the_revocations_of_a_later_snapshot_after_an_earlier_one(root_node, rotations):
+    node = root_node
+    await create_ca(node)
+    await generate_root(node, "retired")
+    await node.write("pki/config/crl", auto_rebuild=True)
+    early_archive = await node.save()
+    await generate_root(node, "later")
+    revoked = {issuer: await issue(node, issuer) for issuer in ("ca", "later")}
+    for issued in revoked.values():
+        await revoke(node, issued)
+    await node.write("pki/issuer/retired/revoke")
+    for _ in range(3):
+        await node.read("pki/crl/rotate")
+    late_archive, number = await node.save(), await read_crl_number(node)
+    await node.delete("sys/mounts/pki")
+    await node.delete("sys/trash/mounts/pki")
+    await node.restore(early_archive)
+    assert await node.read_report() == {"returned_with_credentials": ["pki/"]}
+    for _ in range(rotations):
+        await node.read("pki/crl/rotate")
+    await node.restore(late_archive)
+    for issuer, issued in revoked.items():
+        assert await list_revoked_serials(node, f"issuer/{issuer}/crl/der") == parse_serials(issued)
+        assert (await node.read(f"pki/cert/{issued['serial_number']}"))["revocation_time"]
+    for issuer in ("ca", "later", "retired"):
+        assert await read_crl_number(node, f"issuer/{issuer}/crl/der") > number
+    assert (await node.read("pki/issuer/retired"))["revoked"]
+
+
+async def test_tidied_revocation_does_not_return(root_node):
+    node = root_node
+    await create_ca(node)
+    issued = await issue(node)
+    await revoke(node, issued)
+    archive = await node.save()
+    node.clock.advance(20 * DAY_SECONDS)
+    await node.write("pki/tidy", tidy_revoked_certs=True)
+    await run_periodic(node)
+    await node.restore(archive)
+    assert [key for key in list_storage_keys(node) if key.startswith("revoked/")] == []
 
 
 async def test_crl_that_was_disabled_lists_the_revocations_again(root_node):

@@ -30,11 +30,16 @@ from strongroom_node.engines.pki.engine import (
 )
 from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, NAME_INDEX
 from strongroom_node.engines.pki.issuer_store import put_issuer, update_chains
-from strongroom_node.engines.pki.parent_revocation import adopt_revocations
+from strongroom_node.engines.pki.parent_revocation import adopt_revocations, mark_issuer_revoked
 from strongroom_node.engines.pki.paths import tidy
 from strongroom_node.engines.pki.paths.revoke import DEFERRED_REVOCATION_PREFIX, complete_deferred_revocations
-from strongroom_node.engines.pki.records import CAKey, Issuer, NameDirectory
-from strongroom_node.engines.pki.revocation import export_crl_number, supersede_crl
+from strongroom_node.engines.pki.records import CAKey, CRLManifest, Issuer, NameDirectory
+from strongroom_node.engines.pki.revocation import (
+    export_crl_number,
+    export_revocation,
+    import_revocation,
+    supersede_crl,
+)
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.records import Records
@@ -67,18 +72,29 @@ _ISSUERS: Final = _Collection(
     lambda issuer: issuer.certificate,
     lambda issuer: replace(issuer, key="", chain=(), manual_chain=()),
 )
-_MERGED: Final = (KEY_PREFIX, KEY_DIRECTORY, ISSUER_PREFIX, ISSUER_DIRECTORY)
+_CA_LOCATIONS: Final = (KEY_PREFIX, KEY_DIRECTORY, ISSUER_PREFIX, ISSUER_DIRECTORY)
+_REVOCATION_LOCATIONS: Final = (REVOKED_PREFIX, CERTIFICATE_PREFIX, CRL_PREFIX)
+
+
+async def _merge(states: RestoreStates) -> None:
+    await _merge_cas(states)
+    await _merge_revocations(states)
 
 
 async def _merge_cas(states: RestoreStates) -> None:
-    if not any([await states.list_differences(location) for location in _MERGED]):
+    if not any([await states.list_differences(location) for location in _CA_LOCATIONS]):
         return
     key_directory, keys = await _KEYS.load(states.restored)
     issuer_directory, issuers = await _ISSUERS.load(states.restored)
-    await states.copy(*_MERGED)
+    await states.copy(*_CA_LOCATIONS)
     _, returned_key_ids = await _return_records(states, _KEYS, key_directory, keys)
     unchained = {issuer_id: replace(issuer, chain=()) for issuer_id, issuer in issuers.items()}
     issuer_ids, returned_issuer_ids = await _return_records(states, _ISSUERS, issuer_directory, unchained)
+    async for old_id, issuer_id in iter_time_sliced(issuer_ids.items()):
+        issuer = load_issuer(states.restored, issuer_id).stored
+        if issuers[old_id].revoked_at and not issuer.revoked_at:  # it has returned with an earlier snapshot
+            with states.restored.transaction() as tx:
+                put_issuer(tx, issuer_id, mark_issuer_revoked(issuer, issuers[old_id].revoked_at))
     if returned_key_ids or returned_issuer_ids:
         await _link_keys(states.restored)
         await _repair_manual_chains(states.restored, issuers, issuer_ids, returned_issuer_ids)
@@ -165,6 +181,40 @@ async def _update_chains(view: StorageView) -> None:
         update_chains(tx, signature_checks)
 
 
+async def _merge_revocations(states: RestoreStates) -> None:
+    """Add the snapshot's revocations and CRL numbers, which a mount lacks if it has returned with an earlier one."""
+    view = states.restored
+    status = tidy.STATUS.get(view) or tidy.TidyStatus()
+    tidied_until = max(status.start_time, status.finish_time)
+    lost = []
+    async for serial in iter_time_sliced(await states.list_deleted(REVOKED_PREFIX)):
+        if exported := export_revocation(view.get, serial):
+            revocation = records.decode_revocation(exported[0])
+            if revocation.not_after >= tidied_until:
+                lost.append((serial, revocation, exported[1]))
+    ca_ids = [directory.removesuffix("/") for directory in view.list_page(CRL_PREFIX)]
+    saved_crls = {ca_id: _load_crl(view, ca_id) async for ca_id in iter_time_sliced(ca_ids)}
+    await states.copy(*_REVOCATION_LOCATIONS)
+    async for serial, revocation, der in iter_time_sliced(lost):
+        with view.transaction() as tx:
+            import_revocation(tx, serial, revocation, der)
+    outdated_ca_ids = {revocation.ca_id for _, revocation, _ in lost}
+    async for ca_id, (saved_manifest, saved_number) in iter_time_sliced(saved_crls.items()):
+        manifest, number = _load_crl(view, ca_id)
+        if saved_manifest is not None and (saved_number > number or ca_id in outdated_ca_ids):
+            manifest = manifest or replace(saved_manifest, parts=())
+            due_manifest = replace(manifest, number=max(number, saved_number), next_update=manifest.this_update)
+            with view.transaction() as tx:
+                tx.put(f"{CRL_PREFIX}{ca_id}/head", records.encode(due_manifest))
+
+
+def _load_crl(view: StorageView, ca_id: str) -> tuple[CRLManifest | None, int]:
+    """Return the manifest of a CA's complete CRL, and the last number of that or of its delta CRL."""
+    manifest = view.get_cached(f"{CRL_PREFIX}{ca_id}/head", records.decode_crl_manifest)
+    delta_number = export_crl_number(view.get(f"{CRL_PREFIX}{ca_id}/delta") or b"")
+    return manifest, max(delta_number, manifest.number if manifest else 0)
+
+
 async def _finish(engine: PKIEngine, current: StorageView) -> None:
     """Apply the revocations that the returned issuers have missed, and update the CRLs. No HSM is called."""
     view = engine.view
@@ -182,9 +232,8 @@ async def _finish(engine: PKIEngine, current: StorageView) -> None:
     async for directory in iter_time_sliced(view.list_page(CRL_PREFIX)):
         if number := _find_number_to_exceed(view, current, CRL_PREFIX + directory, needs_rebuild=needs_rebuild):
             await supersede_crl(engine, directory.removesuffix("/"), number)
-    if returned_ids:  # nothing has refreshed their CRLs since the deletion
-        with suppress(RequestError):  # the periodic work retries
-            await refresh_crls(engine, skips_external_keys=True)
+    with suppress(RequestError):  # the periodic work retries
+        await refresh_crls(engine, skips_external_keys=True)
 
 
 def _find_number_to_exceed(restored: StorageView, current: StorageView, prefix: str, *, needs_rebuild: bool) -> int:
@@ -203,17 +252,8 @@ def _find_number_to_exceed(restored: StorageView, current: StorageView, prefix: 
 RESTORE_RULES: Final = RestoreRules(
     data=(URLS.prefix, CLUSTER_CONFIG.prefix, CRL_CONFIG.prefix, acme.CONFIG.prefix, tidy.AUTO_TIDY.prefix),
     roles={"roles/": ROLES},
-    credentials=(
-        CERTIFICATE_PREFIX,
-        EXPIRY_INDEX,
-        NAME_INDEX,
-        REVOKED_PREFIX,
-        DEFERRED_REVOCATION_PREFIX,
-        CRL_PREFIX,
-        acme.PREFIX,
-        tidy.STATUS.prefix,
-    ),
-    merged=_MERGED,
-    merge=_merge_cas,
+    credentials=(EXPIRY_INDEX, NAME_INDEX, DEFERRED_REVOCATION_PREFIX, acme.PREFIX, tidy.STATUS.prefix),
+    merged=(*_CA_LOCATIONS, *_REVOCATION_LOCATIONS),
+    merge=_merge,
     finish=_finish,
 )

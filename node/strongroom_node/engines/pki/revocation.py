@@ -169,6 +169,19 @@ def export_revocation(read: Callable[[str], bytes | None], serial: str) -> tuple
         return None
 
 
+def import_revocation(
+    tx: Transaction, serial: str, revocation: RevocationRecord, der: bytes
+) -> ParsedCertificate | None:
+    """Store an exported revocation and its certificate, unless the mount has them. Return the certificate, if any."""
+    if tx.get(REVOKED_PREFIX + serial) is None:
+        record_revocation(tx, int(serial, 16), revocation)
+    certificate = ParsedCertificate(der) if der else None
+    if certificate is not None and tx.get(CERTIFICATE_PREFIX + serial) is None:
+        names = extract_indexed_names(certificate)
+        put_certificate(tx, build_storage_entries(to_issued_certificate(certificate), revocation.issuer, names))
+    return certificate
+
+
 async def repeat_revocations(engine: PKIEngine, exported: Iterable[tuple[str, bytes, bytes]]) -> None:
     """Store the revocations that another copy of this mount has made, with their original times. Idempotent.
 
@@ -180,14 +193,7 @@ async def repeat_revocations(engine: PKIEngine, exported: Iterable[tuple[str, by
     async for serial, packed, der in iter_time_sliced(exported):
         revocation = records.decode_revocation(packed)
         with engine.view.transaction() as tx:
-            if tx.get(REVOKED_PREFIX + serial) is None:
-                record_revocation(tx, int(serial, 16), revocation)
-            if der:
-                certificate = ParsedCertificate(der)
-                if tx.get(CERTIFICATE_PREFIX + serial) is None:
-                    names = extract_indexed_names(certificate)
-                    issued = to_issued_certificate(certificate)
-                    put_certificate(tx, build_storage_entries(issued, revocation.issuer, names))
+            if (certificate := import_revocation(tx, serial, revocation, der)) is not None:
                 propagate_revocation(engine, tx, certificate)
         await tx.commit()
         pending_keys.append((revocation.ca_id, build_pending_key(revocation.ca_id, revocation.not_after, serial)))
