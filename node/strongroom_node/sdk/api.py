@@ -41,6 +41,7 @@ from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Auth, Response, Secret, listing
+from strongroom_node.sdk.restore.rules import RestoreRules
 from strongroom_node.sdk.system import EventSender, SystemView
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, TokenParams, parse_token_params
@@ -83,6 +84,7 @@ __all__ = [
     "Request",
     "RequestError",
     "Response",
+    "RestoreRules",  # which records a restore takes from the snapshot
     "Secret",
     "SecretType",
     "StorageView",

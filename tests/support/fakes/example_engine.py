@@ -21,6 +21,7 @@ from strongroom_node.sdk.api import (
     Records,
     Request,
     Response,
+    RestoreRules,
     Secret,
     SecretType,
     SystemRejected,
@@ -181,4 +182,5 @@ ENGINE: Final = EngineType(
     ),
     secrets=(ACCOUNT,),
     list_external_systems=lambda engine: [] if CONFIG.get(engine.view) is None else [""],
+    restore=RestoreRules(roles={"roles/": ROLES}, returning={"config": CONFIG}),
 )
