@@ -17,11 +17,13 @@ lease:
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.transaction import Transaction
+
+RESERVATION_PREFIX: Final = "reserved/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,4 +76,4 @@ def release_reservation(tx: Transaction, internal: Mapping[str, Any]) -> None:
 
 
 def _build_key(name: str) -> str:
-    return f"reserved/{hashlib.sha256(name.encode()).hexdigest()}"
+    return f"{RESERVATION_PREFIX}{hashlib.sha256(name.encode()).hexdigest()}"

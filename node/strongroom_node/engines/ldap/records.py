@@ -20,6 +20,7 @@ from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_storage.transaction import Transaction
 
 DAY_SECONDS: Final = 86400.0
+MANAGED_INDEX: Final = "managed/"
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -196,9 +197,9 @@ def _index_managed_entry(
 ) -> None:
     """Allow one static role or library account per LDAP entry, because two would overwrite each other's passwords."""
     if before is not None:
-        tx.delete(f"managed/{hash_name(before.normalized_dn)}")
+        tx.delete(f"{MANAGED_INDEX}{hash_name(before.normalized_dn)}")
     if after is not None:
-        key = f"managed/{hash_name(after.normalized_dn)}"
+        key = f"{MANAGED_INDEX}{hash_name(after.normalized_dn)}"
         if tx.get(key) is not None:
             raise BadRequest(f'"{after.passwords.current_account.username}" is already managed by the secrets engine')
         tx.put(key, b"1")
