@@ -2,6 +2,7 @@
 
 from strongroom_node.engines.aws import config, credentials, roles, static_roles
 from strongroom_node.engines.aws.engine import ROOT_CONFIG, AWSSecretsEngine
+from strongroom_node.engines.aws.restore import RESTORE_RULES
 from strongroom_node.engines.aws.sessions import SESSION_SECRET_TYPE
 from strongroom_node.engines.aws.users import USER_SECRET_TYPE
 from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
@@ -18,6 +19,7 @@ ENGINE = EngineType(
     # A configured mount has one external system, AWS, whose name is "".
     list_external_systems=lambda engine: () if ROOT_CONFIG.get(engine.view) is None else ("",),
     record_checks=(roles.RECORD_CHECK,),
+    restore=RESTORE_RULES,
     help="With the credentials in config/root, the engine creates an IAM user for each lease and deletes "
     "it when the lease expires, or requests temporary credentials from STS. A role selects the "
     "credential type and its permissions.",

@@ -65,7 +65,7 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
         raise BadRequest(f"role '{name[:64]}' does not exist")
     if role.persist_app and not role.application_object_id:
         raise BadRequest(
-            f"the application of role '{name}' was deleted when the mount was disabled; write the role again"
+            f"the application of role '{name}' was deleted with the role or the mount; write the role again"
         )
     client, now = engine.get_client(), engine.system.now()
     engine.system.get_health_tracker().require_reachable()

@@ -28,6 +28,10 @@ RESUME_DELAY_SECONDS: Final = 30.0
 ORPHANED_KEY_DELETION_DELAY_SECONDS: Final = 600.0
 """The delay after which a key whose secret was never stored is deleted. By then the cloud lists the key."""
 
+_PENDING_KEY: Final = "root-rotation"
+_DELETION_PREFIX: Final = "root-key-deletion/"
+STORAGE_LOCATIONS: Final = (_PENDING_KEY, _DELETION_PREFIX)
+"""The records of unfinished rotations, for `RestoreRules.credentials`."""
 
 _log = structlog.get_logger("rotation")
 
@@ -58,8 +62,8 @@ class RootRotation[Change](ABC):
         """Create the lock that serializes rotations: concurrent ones would delete each other's keys."""
         self.view, self.system = engine.view, engine.system
         self.lock = asyncio.Lock()
-        self._pending = Records("root-rotation", change_type)
-        self._deletions = Records("root-key-deletion/", change_type)
+        self._pending = Records(_PENDING_KEY, change_type)
+        self._deletions = Records(_DELETION_PREFIX, change_type)
         self._orphan_deletion_name = ""
         self._mount_path = engine.mount.path
 
