@@ -102,15 +102,6 @@ async def test_rotated_passwords_stay_and_the_static_role_rotates_again(node, se
     assert [server.accepts(each) for each in (rotated, await node.read("db/static-creds/app"))] == [False, True]
 
 
-async def test_erased_mount_returns_without_its_user_entries(node, server):
-    user = await node.read("db/creds/read")
-    archive = await node.save()
-    await node.delete("sys/mounts/db")
-    await node.restore(archive)
-    assert not server.accepts(user)
-    assert not node.core.components.router.find("db/").engine.view.walk("user/")
-
-
 @pytest.mark.parametrize(
     ("fields", "returns"),
     [

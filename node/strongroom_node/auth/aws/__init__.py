@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
 from strongroom_node.auth.aws.engine import ROLES, AWSAuthEngine
+from strongroom_node.auth.aws.restore import RESTORE_RULES
 from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.rotation import root as root_rotation
@@ -25,6 +26,7 @@ ENGINE = EngineType(
     tasks=(root_rotation.TASK,),
     periodic=lists.run_periodic_tidy,
     token_records=("role/", ROLES),
+    restore=RESTORE_RULES,
     help="The caller signs a GetCallerIdentity request, which this method sends to AWS STS to verify the "
     "caller's identity.",
 )

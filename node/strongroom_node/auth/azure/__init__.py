@@ -1,9 +1,10 @@
 """The Azure auth method: managed identities and applications log in with an Entra ID access token."""
 
 from strongroom_node.auth.azure import config, login, roles
-from strongroom_node.auth.azure.engine import ROLES, AzureAuthEngine
+from strongroom_node.auth.azure.engine import CONFIG, ROLES, AzureAuthEngine
 from strongroom_node.sdk.cloud.azure import rotation as azure_rotation
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.rules import RestoreRules
 from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
@@ -18,5 +19,8 @@ ENGINE = EngineType(
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     token_records=("role/", ROLES),
+    restore=RestoreRules(
+        roles={"role/": ROLES}, returning={"config": CONFIG}, credentials=root_rotation.STORAGE_LOCATIONS
+    ),
     help="A caller presents an access token of the configured tenant. Roles bind its principal, groups and resource.",
 )

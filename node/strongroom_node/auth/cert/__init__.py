@@ -2,8 +2,9 @@
 
 from strongroom_node.auth.cert import config, login, revocation, roles
 from strongroom_node.auth.cert.engine import CertEngine
-from strongroom_node.auth.cert.records import ROLES
+from strongroom_node.auth.cert.records import CONFIG, CRLS, REVOCATION_MARKER_KEY, ROLES
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
     name="cert",
@@ -18,5 +19,8 @@ ENGINE = EngineType(
     periodic_during_takeover_hold=revocation.refresh_crls,
     token_records=("certs/", ROLES),
     record_checks=(roles.RECORD_CHECK,),
+    restore=RestoreRules(
+        data=(CONFIG.prefix,), roles={"certs/": ROLES}, returning={"crls/": CRLS}, credentials=(REVOCATION_MARKER_KEY,)
+    ),
     help="A role trusts CAs or a single certificate, and sets constraints that client certificates must meet.",
 )

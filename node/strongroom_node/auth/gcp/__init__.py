@@ -3,6 +3,7 @@
 from strongroom_node.auth.gcp import config, login, roles
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import ROLES
+from strongroom_node.auth.gcp.restore import RESTORE_RULES
 from strongroom_node.sdk.cloud.gcp import mount as gcp_mount
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.rotation import root as root_rotation
@@ -20,6 +21,7 @@ ENGINE = EngineType(
     renew_login=login.renew,
     token_records=("role/", ROLES),
     record_checks=(roles.RECORD_CHECK,),
+    restore=RESTORE_RULES,
     help="The caller presents a JWT that its service account signed (roles of type iam), or the identity token of "
     "its instance (type gce). The method then looks up the account or instance in GCP.",
 )

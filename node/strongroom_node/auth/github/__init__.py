@@ -1,8 +1,9 @@
 """The GitHub auth method: members of an organization log in with a personal access token."""
 
 from strongroom_node.auth.github import config, login, maps
-from strongroom_node.auth.github.engine import CONFIG, GitHubEngine
+from strongroom_node.auth.github.engine import CONFIG, TEAMS, USERS, GitHubEngine
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
     name="github",
@@ -14,5 +15,6 @@ ENGINE = EngineType(
     is_case_insensitive=True,
     renew_login=login.renew,
     token_records=("config", CONFIG),
+    restore=RestoreRules(data=(CONFIG.prefix,), roles={"map/teams/": TEAMS}, users={"map/users/": USERS}),
     help="Policies are mapped from the member's teams and username.",
 )

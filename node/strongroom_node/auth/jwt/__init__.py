@@ -2,8 +2,10 @@
 
 from strongroom_node.auth.jwt import config, login, oidc, pages, roles
 from strongroom_node.auth.jwt.engine import JWTEngine
-from strongroom_node.auth.jwt.record import ROLES
+from strongroom_node.auth.jwt.record import CONFIG, ROLES
+from strongroom_node.auth.jwt.state import STATE_PREFIX
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
     name="jwt",
@@ -21,5 +23,6 @@ ENGINE = EngineType(
     periodic_during_takeover_hold=oidc.run_periodic_cleanup,
     token_records=("role/", ROLES),
     record_checks=(config.RECORD_CHECK,),
+    restore=RestoreRules(data=(CONFIG.prefix,), roles={"role/": ROLES}, credentials=(STATE_PREFIX,)),
     help="A role defines which JWTs are accepted, which claim identifies the user, and which policies are granted.",
 )

@@ -1,8 +1,9 @@
 """The Kubernetes auth method: pods log in with their service account token."""
 
 from strongroom_node.auth.kubernetes import config, login, roles
-from strongroom_node.auth.kubernetes.engine import ROLES, KubernetesEngine
+from strongroom_node.auth.kubernetes.engine import CONFIG, ROLES, KubernetesEngine
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
     name="kubernetes",
@@ -15,5 +16,6 @@ ENGINE = EngineType(
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     token_records=("role/", ROLES),
+    restore=RestoreRules(data=(CONFIG.prefix,), roles={"role/": ROLES}),
     help="The Kubernetes TokenReview API validates the token. Roles map service accounts to policies.",
 )

@@ -1,8 +1,9 @@
 """The LDAP auth method: users log in with their directory username and password."""
 
 from strongroom_node.auth.ldap import config, login, mappings, rotation
-from strongroom_node.auth.ldap.engine import CONFIG, LDAPEngine
+from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
     name="ldap",
@@ -15,5 +16,6 @@ ENGINE = EngineType(
     renew_login=login.renew,
     token_records=("config", CONFIG),
     record_checks=(config.RECORD_CHECK,),
+    restore=RestoreRules(roles={"groups/": GROUPS}, returning={"config": CONFIG}, users={"users/": USERS}),
     help="The directory verifies passwords and provides groups. Policies are mapped to groups and users in this mount.",
 )

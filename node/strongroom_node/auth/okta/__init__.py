@@ -1,8 +1,8 @@
 """The Okta auth method: users log in with a password, and a second factor, that Okta verifies."""
 
 from strongroom_node.auth.okta import config, login, mappings
-from strongroom_node.auth.okta.engine import CONFIG, OktaEngine
-from strongroom_node.sdk.api import EngineType
+from strongroom_node.auth.okta.engine import CONFIG, GROUPS, USERS, OktaEngine
+from strongroom_node.sdk.api import EngineType, RestoreRules
 
 ENGINE = EngineType(
     name="okta",
@@ -13,6 +13,7 @@ ENGINE = EngineType(
     login_path="login/{username}",
     renew_login=login.renew,
     token_records=("config", CONFIG),
+    restore=RestoreRules(data=(CONFIG.prefix,), roles={"groups/": GROUPS}, users={"users/": USERS}),
     help="Okta verifies the password and a push or TOTP factor. Policies are assigned in this mount, to users and to "
     "groups. With an API token, a user's groups also come from Okta.",
 )

@@ -1,8 +1,9 @@
 """The RADIUS auth method: users log in with a username and password that a RADIUS server verifies."""
 
 from strongroom_node.auth.radius import config, login, users
-from strongroom_node.auth.radius.engine import CONFIG, RADIUSEngine
+from strongroom_node.auth.radius.engine import CONFIG, USERS, RADIUSEngine
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
     name="radius",
@@ -13,5 +14,6 @@ ENGINE = EngineType(
     login_path="login/{username}",
     renew_login=login.renew,
     token_records=("config", CONFIG),
+    restore=RestoreRules(data=(CONFIG.prefix,), users={"users/": USERS}),
     help="The server verifies passwords. Policies are assigned in this mount, per user or to all unregistered users.",
 )

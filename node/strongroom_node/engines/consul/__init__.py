@@ -2,7 +2,7 @@
 
 from strongroom_node.engines.consul import config, credentials, roles
 from strongroom_node.engines.consul.engine import ACCESS_CONFIG, ConsulEngine
-from strongroom_node.sdk.api import EngineType
+from strongroom_node.sdk.api import EngineType, RestoreRules
 
 ENGINE = EngineType(
     name="consul",
@@ -12,6 +12,7 @@ ENGINE = EngineType(
     secrets=(credentials.TOKEN,),
     list_external_systems=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
     record_checks=(config.RECORD_CHECK,),
+    restore=RestoreRules(roles={"roles/": roles.ROLES}, returning={"config/access": ACCESS_CONFIG}),
     help="With the token in config/access, the engine creates a Consul token with a role's policies, roles and "
     "identities for each lease, and deletes it when the lease expires.",
 )
