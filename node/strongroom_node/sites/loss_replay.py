@@ -7,7 +7,6 @@ lease that such a write created or changed.
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import chain, islice, repeat
-from typing import TYPE_CHECKING, cast
 
 import structlog
 from msgspec.structs import replace
@@ -19,9 +18,7 @@ from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations, UnrevokedLease
 from strongroom_node.sites.loss_scan import iter_yielding
 from strongroom_node.sites.object_names import APIPathResolver
-
-if TYPE_CHECKING:
-    from strongroom_node.engines.pki.engine import PKIEngine
+lazy from strongroom_node.engines.pki import lost_writes
 
 _log = structlog.get_logger("replication")
 
@@ -117,17 +114,11 @@ async def _revoke_issuers_and_certificates(components: Components, revocations: 
             for lost in revocations.certificates
             if lost.mount_uuid == mount.uuid
         ]
-        issuers = {lost.issuer_id: lost.revoked_at for lost in revocations.issuers if lost.mount_uuid == mount.uuid}
-        crls = [lost for lost in revocations.crls if lost.mount_uuid == mount.uuid]
+        issuers = [(lost.issuer_id, lost.revoked_at) for lost in revocations.issuers if lost.mount_uuid == mount.uuid]
+        crls = [(lost.ca_id, lost.number) for lost in revocations.crls if lost.mount_uuid == mount.uuid]
         if (exported or issuers or crls) and mount.type == "pki" and not (mount.tainted or mount.is_external):
-            # Imported here, because a server loads an engine on first use.
-            from strongroom_node.engines.pki import revocation  # noqa: PLC0415
-
-            engine = cast("PKIEngine", components.router.get_route(mount).engine)
-            await revocation.repeat_issuer_revocations(engine, issuers)
-            await revocation.repeat_revocations(engine, exported)
-            for crl in crls:
-                await revocation.supersede_crl(engine, crl.ca_id, crl.number)
+            engine = components.router.get_route(mount).engine
+            await lost_writes.repeat_writes(engine, lost_writes.LostWrites(exported, issuers, crls))
 
 
 async def _revoke_leases(components: Components, revocations: LostRevocations) -> list[UnrevokedLease]:

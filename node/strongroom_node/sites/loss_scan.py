@@ -23,6 +23,7 @@ from strongroom_node.identity.offboarding import decode_offboarding
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.loss_report import (
@@ -38,13 +39,11 @@ from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.entry import FLAGS_OFFSET, read_record_index
+lazy from strongroom_node.engines.pki import lost_writes
 
 _READ_BYTES_MAX: Final = 256 << 10
-_CERTIFICATE_REVOCATION_KEY: Final = re.compile(r"logical/([^/]+)/revoked/([^/]+)")
-_ISSUER_KEY: Final = re.compile(r"logical/([^/]+)/issuer/([^/]+)")
-_CRL_KEY: Final = re.compile(r"logical/([^/]+)/list/([^/]+)/(?:head|delta)")
+_ENGINE_KEY: Final = re.compile("logical/(?P<mount_uuid>[^/]+)/(?P<key>.+)")
 _OFFBOARDING_KEY: Final = re.compile(f"identity/{ENTITY_OFFBOARDED}(.+)")
-_RETAINED_KEYS: Final = (_CERTIFICATE_REVOCATION_KEY, _ISSUER_KEY, _CRL_KEY, _OFFBOARDING_KEY)
 _SLICE_KEYS: Final = 500
 """Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
 
@@ -73,15 +72,19 @@ class ChangedKeys:
         """Add the keys that a log command changes. Raises CommandInvalid."""
         for key, payload in merge_replicated_operations([command]):
             self.keys[key] = None
-            if payload is not None:
-                relative_key = split_namespace(key.decode())[1]
-                if parse_record_key(relative_key) or any(pattern.fullmatch(relative_key) for pattern in _RETAINED_KEYS):
-                    self.payloads[key] = payload
+            if payload is not None and _is_retained(split_namespace(key.decode())[1]):
+                self.payloads[key] = payload
 
     def read_last_value(self, barrier: Barrier, key: bytes) -> bytes | None:
         """Return a key's plaintext from `payloads`, or else from the store."""
         payload = self.payloads.get(key)
         return barrier.read(key) if payload is None else barrier.open(key, bytes(FLAGS_OFFSET) + payload)
+
+
+def _is_retained(key: str) -> bool:
+    if match := _ENGINE_KEY.fullmatch(key):
+        return lost_writes.is_exported(match["key"])
+    return bool(parse_record_key(key) or _OFFBOARDING_KEY.fullmatch(key))
 
 
 async def build_loss_report(context: SiteContext, last_surviving: Position | None) -> LossReport:
@@ -91,6 +94,7 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
     """
     if last_surviving is None:
         return LossReport(id=random_uuid(), is_exact=False)
+    await import_in_thread("strongroom_node.engines.pki.lost_writes")
     try:
         changed = await _read_changed_keys(context, last_surviving)
         is_exact = True
@@ -222,39 +226,18 @@ class _RevocationCollector:
         if not is_deleted:
             self._engine_keys.append(full_key)
         namespace_id, key = split_namespace(full_key.decode())
-        if match := _CERTIFICATE_REVOCATION_KEY.fullmatch(key):
-            self._add_certificate(namespace_id, full_key, *match.groups())
-        elif match := _ISSUER_KEY.fullmatch(key):
-            self._add_issuer(namespace_id, full_key, *match.groups())
-        elif match := _CRL_KEY.fullmatch(key):
-            self._add_crl(namespace_id, full_key, *match.groups())
+        if match := _ENGINE_KEY.fullmatch(key):
+            self._add_pki_write(namespace_id, full_key.removesuffix(match["key"].encode()), *match.groups())
 
-    def _add_crl(self, namespace_id: str, full_key: bytes, mount_uuid: str, ca_id: str) -> None:
-        # Imported here, because a server loads an engine on first use.
-        from strongroom_node.engines.pki.revocation import export_crl_number  # noqa: PLC0415
-
-        if number := export_crl_number(self._changed.read_last_value(self._barrier, full_key) or b""):
-            self._revocations[namespace_id].crls.append(LostCRL(mount_uuid, ca_id, number))
-
-    def _add_issuer(self, namespace_id: str, full_key: bytes, mount_uuid: str, issuer_id: str) -> None:
-        # Imported here, because a server loads an engine on first use.
-        from strongroom_node.engines.pki.revocation import export_issuer_revocation  # noqa: PLC0415
-
-        if revoked_at := export_issuer_revocation(self._changed.read_last_value(self._barrier, full_key) or b""):
-            self._revocations[namespace_id].issuers.append(LostIssuerRevocation(mount_uuid, issuer_id, revoked_at))
-
-    def _add_certificate(self, namespace_id: str, full_key: bytes, mount_uuid: str, serial: str) -> None:
-        # Imported here, because a server loads an engine on first use.
-        from strongroom_node.engines.pki.revocation import export_revocation  # noqa: PLC0415
-
-        mount_prefix = full_key.removesuffix(f"revoked/{serial}".encode())
-        exported = export_revocation(
-            lambda name: self._changed.read_last_value(self._barrier, mount_prefix + name.encode()), serial
+    def _add_pki_write(self, namespace_id: str, mount_prefix: bytes, mount_uuid: str, key: str) -> None:
+        writes = lost_writes.export_write(
+            lambda name: self._changed.read_last_value(self._barrier, mount_prefix + name.encode()), key
         )
-        if exported is not None:
-            self._revocations[namespace_id].certificates.append(
-                LostCertificateRevocation(mount_uuid, serial, *exported)
-            )
+        if writes is not None:
+            revocations = self._revocations[namespace_id]
+            revocations.certificates += [LostCertificateRevocation(mount_uuid, *each) for each in writes.certificates]
+            revocations.issuers += [LostIssuerRevocation(mount_uuid, *each) for each in writes.issuers]
+            revocations.crls += [LostCRL(mount_uuid, *each) for each in writes.crls]
 
     def _add_denial(self, namespace_id: str, token_key: str) -> None:
         pending = self._path_resolver.find_request(namespace_id, token_key) if token_key else None
