@@ -146,3 +146,13 @@ async def test_snapshot_restores_unchanged_into_a_new_cluster(release, recording
         await wait_until(lambda: node.core.seal_manager.is_sealed)
         await unseal(node, recording)
         await assert_contents_are_unchanged(node, recording)
+
+
+async def test_snapshot_restores_on_its_own_cluster_and_keeps_the_later_credentials(release, recording, tmp_path):
+    async with open_data_directory(release, recording, tmp_path) as node:
+        token = (await node.request("update", "auth/token/create", policies=["default"])).auth.client_token
+        await node.request("update", "sys/storage/raft/snapshot", upload=Body((release / "state.snap").read_bytes()))
+        assert not node.core.components.takeover_hold.is_on_hold()
+        await node.request("read", "auth/token/lookup-self", token=token)
+        await node.request("update", "auth/token/revoke", body={"token": token})
+        await assert_contents_are_unchanged(node, recording)

@@ -1,15 +1,14 @@
-"""Restores with the real programs: a PostgreSQL whose users a restore must drop, and Vault's server and CLI."""
+"""Restores with the real programs: a PostgreSQL whose users must survive, and Vault's server and CLI."""
 
 import subprocess
-from contextlib import closing, suppress
+from functools import partial
 
-import psycopg2
 import pytest
-from node.engines.database.conftest import READONLY
-from support.harness.clusters.cluster import PATIENT, SHAMIR
+from support.harness.clusters.cluster import PATIENT, SHAMIR, STATIC_SEAL
+from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.kv_cluster import running_kv_cluster
 from support.servers.conda import find_program
-from support.servers.databases.postgres import running_postgres
+from support.servers.databases.application_database import running_application_database
 from support.servers.server import BINARY, clean_environment
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
@@ -18,54 +17,51 @@ SNAPSHOT = "sys/storage/raft/snapshot"
 
 
 @pytest.fixture
-def postgres():
-    with running_postgres() as server:
-        with closing(psycopg2.connect(server.url)) as connection, connection, connection.cursor() as cursor:
-            cursor.execute("CREATE ROLE app LOGIN; CREATE ROLE manager LOGIN SUPERUSER PASSWORD 'initial'")
-            cursor.execute("CREATE ROLE second LOGIN SUPERUSER PASSWORD 'initial'")
-        yield server
+def database():
+    with running_application_database() as database:
+        yield database
 
 
-def can_log_in(postgres, credentials) -> bool:
-    host, _, port = postgres.address.partition(":")
-    with suppress(psycopg2.OperationalError):
-        user, password = credentials["username"], credentials["password"]
-        psycopg2.connect(host=host, port=port, dbname="app", user=user, password=password).close()
-        return True
-    return False
-
-
-def connect(cluster, postgres, mount: str, name: str, username: str) -> None:
-    """Configure a connection, and a role of the same name."""
+def connect(cluster, database, mount: str, name: str, username: str) -> None:
     node = cluster.leader()
     node.request("POST", f"sys/mounts/{mount}", {"type": "database"})
-    url = f"postgresql://{{{{username}}}}:{{{{password}}}}@{postgres.address}/app?sslmode=disable"
-    fields = {"plugin_name": "postgresql-database-plugin", "connection_url": url, "allowed_roles": "*"}
-    cluster.root(node, "POST", f"{mount}/config/{name}", fields | {"username": username, "password": "initial"})
-    cluster.root(node, "POST", f"{mount}/roles/{name}", {"db_name": name, "creation_statements": READONLY})
+    database.connect(partial(cluster.root, node, "POST"), mount, name, username)
 
 
-def test_restore_drops_later_users_with_the_rotated_root_password_and_keeps_a_static_roles(tmp_path, postgres):
-    with running_kv_cluster(tmp_path, 1, environment=PATIENT) as cluster:
-        node = cluster.leader()
-        connect(cluster, postgres, "db", "main", "manager")
-        static_role = {"db_name": "main", "username": "app", "rotation_period": "24h"}
-        cluster.root(node, "POST", "db/static-roles/app", static_role)
+@pytest.mark.parametrize("kind", ["raft", pytest.param("postgresql", marks=pytest.mark.slow)])
+def test_restores_in_any_order_leave_database_users_until_their_token_ends(tmp_path, database, kind):
+    with (
+        running_storage(kind) as storage,
+        running_kv_cluster(tmp_path, 3, STATIC_SEAL, storage=storage, tls="required", environment=PATIENT) as cluster,
+    ):
+        node = cluster.standbys()[0]
+        archives = [node.request("GET", SNAPSHOT).raw]
+        connect(cluster, database, "db", "main", "manager")
+        cluster.root(
+            node, "POST", "db/static-roles/app", {"db_name": "main", "username": "app", "rotation_period": "24h"}
+        )
         earlier = node.request("GET", "db/creds/main").data
-        archive = node.request("GET", SNAPSHOT).raw
+        archives.append(node.request("GET", SNAPSHOT).raw)
         for path in ("db/rotate-root/main", "db/rotate-role/app"):
             cluster.root(node, "POST", path, {})
-        connect(cluster, postgres, "db", "later", "second")
-        connect(cluster, postgres, "later-db", "main", "second")
-        later = [node.request("GET", path).data for path in ("db/creds/main", "db/creds/later", "later-db/creds/main")]
-        assert all(can_log_in(postgres, each) for each in later)
-        assert node.request("PUT", SNAPSHOT, archive).status == 204
-        cluster.wait(lambda: not any(can_log_in(postgres, each) for each in later), "the later users are dropped")
-        current = [node.request("GET", path).data for path in ("db/creds/main", "db/static-creds/app")]
-        assert all(can_log_in(postgres, each) for each in (earlier, *current))
+        connect(cluster, database, "db", "later", "second")
+        connect(cluster, database, "later-db", "main", "second")
+        token = node.request("POST", "auth/token/create", {}).body["auth"]["client_token"]
+        paths = ("db/creds/main", "db/creds/later", "later-db/creds/main")
+        later = [node.request("GET", path, token=token).data for path in paths]
+        for archive in (*archives, archives[0]):
+            assert node.request("PUT", SNAPSHOT, archive, headers={"Host": "balancer.test"}).status == 204
+        current = [cluster.root(node, "GET", path).data for path in (*paths, "db/static-creds/app")]
+        assert all(database.can_log_in(each) for each in (earlier, *later, *current))
+        cluster.root(node, "POST", "auth/token/revoke", {"token": token})
+        cluster.wait(lambda: not any(database.can_log_in(each) for each in later), "the later users are dropped")
+        assert database.can_log_in(earlier)
+        saved = node.request("GET", SNAPSHOT).raw
+        assert cluster.leader().request("PUT", f"{SNAPSHOT}-verify", saved).data["result"] == "good"
+        cluster.verify_replicas()
 
 
-def test_vaults_cli_shows_the_hold_of_a_tested_backup_and_ends_it(tmp_path, postgres):
+def test_vaults_cli_shows_the_hold_of_a_tested_backup_and_ends_it(tmp_path, database):
     def run_vault(*arguments: str) -> str:
         environment = clean_environment(tmp_path, {"VAULT_ADDR": node.address, "VAULT_TOKEN": copy.token})
         command = [find_program("vault", "vault"), *arguments]
@@ -76,7 +72,7 @@ def test_vaults_cli_shows_the_hold_of_a_tested_backup_and_ends_it(tmp_path, post
         running_kv_cluster(tmp_path / "production", 1, environment=PATIENT) as production,
         running_kv_cluster(tmp_path / "copy", 1, environment=PATIENT) as copy,
     ):
-        connect(production, postgres, "db", "main", "manager")
+        connect(production, database, "db", "main", "manager")
         issued = production.leader().request("GET", "db/creds/main")
         (tmp_path / "backup.snap").write_bytes(production.leader().request("GET", SNAPSHOT).raw)
         node = copy.leader()
@@ -87,9 +83,9 @@ def test_vaults_cli_shows_the_hold_of_a_tested_backup_and_ends_it(tmp_path, post
         copy.leader()
         assert "backups are paused" in run_vault("status")
         assert node.request("PUT", "sys/leases/revoke", {"lease_id": issued.body["lease_id"]}).status == 202
-        assert can_log_in(postgres, issued.data)
+        assert database.can_log_in(issued.data)
         run_vault("write", "-f", "sys/takeover/activate")
-        copy.wait(lambda: not can_log_in(postgres, issued.data), "the user is dropped")
+        copy.wait(lambda: not database.can_log_in(issued.data), "the user is dropped")
         assert "Warnings" not in run_vault("status")
 
 

@@ -171,7 +171,7 @@ def _has_provider(identity: RestoreStates, group_id: str) -> bool:
     group = groups.get(identity.current, group_id)
     client = scim.get_owner(identity.restored, "group", group_id)
     is_provisioned = client is not None and scim.get_client(identity.current, client.name) is not None
-    return is_provisioned or (group is not None and group.type == "external")
+    return is_provisioned or (group is not None and group.alias is not None)
 
 
 async def _keep_second_factors(mfa: RestoreStates, returned_ids: Container[str]) -> None:

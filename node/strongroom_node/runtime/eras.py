@@ -25,9 +25,9 @@ class EraRecorder:
 
     def list_positions(self) -> list[Position]:
         """Return the last entry that the active node's state has of each site's log."""
-        log = self._store.log
+        entry = self._store.history.last_entry
         forks = [timeline.fork for timeline in self._site.state.timelines if timeline.fork.site]
-        own = Position(self._node.settings.cluster_id(), log.applied_index, log.active_term)
+        own = Position(self._node.settings.cluster_id(), entry.log_index, entry.term)
         return list({position.site: position for position in (*forks, own)}.values())
 
     def _require_era(self) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import random
 import re
 import signal
 import subprocess
@@ -17,6 +18,7 @@ from drills.robustness.site import DEADLINE_SECONDS, RAFT, Site
 from drills.robustness.traffic import TRANSIT_KEY, Credential, Traffic
 from drills.upgrades import SCHEDULE
 from support.harness.clusters.cluster import STATIC_SEAL, Node
+from support.servers.databases.application_database import running_application_database
 from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT
@@ -34,7 +36,8 @@ class Actions:
         self._traffic = traffic
         self._record = traffic.record
         self._initial_binary = site.binary
-        self._snapshot = (b"", Span(0))
+        self._snapshots: list[tuple[bytes, Span]] = []
+        self._rng = random.Random(traffic.seed)
         self._credentials: list[Credential] = []
         self._backup_flags: list[str] = []
         self._archived_index = 0
@@ -131,18 +134,46 @@ class Actions:
 
     def run_save_snapshot(self, _node: Node) -> None:
         self._credentials = self._traffic.create_credentials()
+        self._snapshots = [self._save_snapshot()]
+
+    def _save_snapshot(self) -> tuple[bytes, Span]:
         started_at = time.monotonic()
-        archive = self._site.call("GET", f"{RAFT}/snapshot").raw
-        self._snapshot = (archive, Span(started_at, time.monotonic()))
+        return self._site.call("GET", f"{RAFT}/snapshot").raw, Span(started_at, time.monotonic())
 
     def run_restore(self, _node: Node) -> None:
-        """Revoke credentials that the snapshot has, and restore it. Up to 0.9.0, they then work again."""
-        archive, span = self._snapshot
-        keeps_revocations = not self._site.has_earlier_release
-        self._traffic.revoke_credentials(self._credentials)
+        """Issue and revoke credentials between three snapshots, and restore all of these in a random order."""
+        site = self._site
+        traffic = self._traffic
+        with running_application_database() as database:
+            site.mount("db", {"type": "database"})
+            database.connect(partial(site.call, "POST"), "db", "main", "manager")
+            users = []
+            for _ in range(2):
+                revoked, self._credentials = self._credentials, traffic.create_credentials()
+                self._snapshots.append(self._save_snapshot())
+                traffic.revoke_credentials(revoked)
+                site.call("POST", f"transit/keys/{TRANSIT_KEY}/rotate")
+                users.append(site.call("GET", "db/creds/main"))
+            traffic.sentinels += [fact for fact, _ in self._credentials]
+            traffic.wait_until_served()
+            self._restore_snapshots()
+            for user in users:
+                site.call("PUT", "sys/leases/renew", {"lease_id": user.body["lease_id"]})
+                if not database.can_log_in(user.data):
+                    raise Violation(f"database user lost: {user.data['username']}")
+            site.call("DELETE", "sys/mounts/db")
+            if any(database.can_log_in(user.data) for user in users):
+                raise Violation("a database user has outlived its lease")
+
+    def _restore_snapshots(self) -> None:
+        self._rng.shuffle(self._snapshots)
         with self._traffic.paused():
-            self._site.call("POST", f"{RAFT}/snapshot", archive)
-            self._record.rewinds.append(Rewind(span.started_at, time.monotonic(), span.ended_at, keeps_revocations))
+            for archive, _ in self._snapshots:
+                self._site.call("POST", f"{RAFT}/snapshot", archive)
+            span = self._snapshots[-1][1]
+            self._record.rewinds.append(
+                Rewind(span.started_at, time.monotonic(), span.ended_at, keeps_credentials=True)
+            )
 
     def run_peers_json(self, survivor: Node) -> None:
         """Lose two nodes, and recover the third. The lost nodes return with their data, and then join again empty."""

@@ -89,7 +89,7 @@ class Rewind:
     keeps_until: float
     completed_at: float
     discards_from: float = math.inf
-    keeps_revocations: bool = False
+    keeps_credentials: bool = False
 
     def may_discard(self, request: Span | Operation) -> bool:
         return request.ended_at >= self.keeps_until and request.started_at < self.completed_at
@@ -209,16 +209,20 @@ def _check_rewound_register(done: Sequence[Operation], rewinds: Sequence[Rewind]
 
 
 def check_facts(record: Record) -> None:
-    """Check that no fact was lost or revived, except by an earlier rewind. A restore revives nothing."""
+    """Check that no fact was lost or revived, except by an earlier rewind. A restore affects only secrets."""
     for observation in record.observations:
         fact = observation.fact
         span = observation.span
-        rewinds = [rewind for rewind in record.rewinds if rewind.completed_at < span.ended_at]
+        rewinds = [
+            rewind
+            for rewind in record.rewinds
+            if rewind.completed_at < span.ended_at and (fact.kind == "secret" or not rewind.keeps_credentials)
+        ]
         if not observation.holds:
             may_be_revoked = fact.revocation and fact.revocation.started_at < span.ended_at
             if _is_in_effect(fact.creation, span, rewinds) and not may_be_revoked:
                 raise Violation(f"{fact.kind} lost: {observation}")
-        elif fact.revocation and _is_in_effect(fact.revocation, span, [r for r in rewinds if not r.keeps_revocations]):
+        elif fact.revocation and _is_in_effect(fact.revocation, span, rewinds):
             raise Violation(f"{fact.kind} revived: {observation}")
         elif fact.kind != "ciphertext" and any(rewind.must_discard(fact.creation) for rewind in rewinds):
             raise Violation(f"{fact.kind} survived the restore of an earlier snapshot: {observation}")

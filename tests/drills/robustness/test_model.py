@@ -82,10 +82,18 @@ def test_fact_is_lost_or_revived_only_by_a_rewind(kind, created_at, revocation, 
 
 
 @pytest.mark.parametrize("kind", ["token", "login"])
-def test_restore_that_keeps_revocations_revives_no_credential(kind):
+def test_restore_revives_no_credential(kind):
     observation = Observation(Fact(kind, "name", Span(1, 2), Span(21, 22)), True, "n0", Span(40, 41))
     with expect(f"{kind} revived"):
-        model.check_facts(Record(observations=[observation], rewinds=[Rewind(10, 30, 20, keeps_revocations=True)]))
+        model.check_facts(Record(observations=[observation], rewinds=[Rewind(10, 30, 20, keeps_credentials=True)]))
+
+
+@pytest.mark.parametrize("holds", [False, True])
+@pytest.mark.parametrize("kind", ["token", "login", "ciphertext", "secret"])
+def test_restore_removes_later_secrets_and_no_later_credential(kind, holds):
+    observation = Observation(Fact(kind, "name", Span(21, 22)), holds, "n0", Span(40, 41))
+    with expect(("survived" if holds else "") if kind == "secret" else ("" if holds else f"{kind} lost")):
+        model.check_facts(Record(observations=[observation], rewinds=[Rewind(10, 30, 20, keeps_credentials=True)]))
 
 
 def test_recovered_index_covers_the_writes_up_to_it_and_the_previous_rewind():

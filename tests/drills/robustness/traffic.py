@@ -45,6 +45,7 @@ class Traffic:
     """Runs each client in a thread, between `start` and `close`. `sentinels` are the facts that are tested most."""
 
     def __init__(self, site: Site, seed: int) -> None:
+        self.seed = seed
         self.record = Record()
         self.sentinels: list[Fact] = []
         self.latest_successes: dict[str, Span] = {}

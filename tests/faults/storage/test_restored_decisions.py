@@ -133,3 +133,20 @@ def test_release_0_9_serves_a_restored_state_with_its_decisions_and_its_hold(tmp
         assert leader.request("POST", "sys/takeover/activate").status == 204
         restart(cluster, BINARY)
         assert cluster.leader().request("GET", "sys/takeover").data["state"] == "active"
+
+
+@pytest.mark.slow
+def test_snapshots_from_before_an_upgrade_and_a_rollback_keep_credentials(tmp_path, storage):
+    released = unpack(tmp_path, RELEASE_COMMITS["0.10.0"])
+    with running_kv_cluster(tmp_path, 3, STATIC_SEAL, storage=storage, binary=released, environment=PATIENT) as cluster:
+        revoked = create_token(cluster.leader())
+        archives = []
+        for binary in (BINARY, released, BINARY):
+            archives.append(cluster.standbys()[0].request("GET", SNAPSHOT).raw)
+            restart(cluster, binary)
+        leader = cluster.leader()
+        later = create_token(leader)
+        assert revoke(leader, revoked)
+        for archive in archives:
+            assert "on hold" not in cluster.root(leader, "PUT", SNAPSHOT, archive).headers["X-Strongroom-Warning"]
+            assert [accepts(leader, token) for token in (revoked, later)] == [False, True]

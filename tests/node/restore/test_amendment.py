@@ -11,7 +11,6 @@ from support.harness.polling import wait_until
 from strongroom_node.ha import active_duties
 from strongroom_node.restore import amendment
 from strongroom_node.sdk.errors import BadRequest, Unavailable
-from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.entry import FIRST_DATA_KEY, INDEX, read_record_index
 from strongroom_storage.errors import LogBusy
 
@@ -46,7 +45,7 @@ async def test_revocation_during_a_restore_holds_or_is_rejected_while_reads_go_o
     run_before(
         monkeypatch, amendment.Amendment, "apply", lambda: node.write("auth/token/revoke", body={"token": early})
     )
-    run_before(monkeypatch, amendment, "find_revocations", revoke_late)
+    run_before(monkeypatch, amendment, "keep_credentials", revoke_late)
     run_before(monkeypatch, node.store.log, "restore", revoke_late)
     await node.restore(archive)
     assert [await node.accepts(token) for token in (early, late)] == [False, True]
@@ -58,11 +57,12 @@ async def test_revocation_in_flight_when_writes_pause_holds(node, monkeypatch):
     archive = await node.save()
     tokens = node.core.components.tokens
 
-    async def queue_revocation(*_trees):
+    def queue_revocation(*_arguments):
         with tokens.view.transaction() as tx:
             tokens.remove_in_transaction(tx, tokens.compute_key(token))
+        return True
 
-    monkeypatch.setattr(amendment, "revoke_leases_of_later_mounts", queue_revocation)
+    monkeypatch.setattr(amendment.lineage, "is_ancestor", queue_revocation)
     await node.restore(archive)
     assert not await node.accepts(token)
 
@@ -93,7 +93,7 @@ async def test_restore_is_abandoned_if_the_leadership_was_interrupted(node, monk
             term = node.store.log.active_term
             patch.setattr(type(node.store.log), "active_term", property(lambda _self: term + 1))
 
-        run_before(patch, amendment, "find_revocations", start_another_term)
+        run_before(patch, amendment, "keep_credentials", start_another_term)
         with pytest.raises(Unavailable, match="nothing has changed: this node is no longer the active node"):
             await node.restore(archive)
     assert await node.get("k") == "later"
@@ -108,7 +108,7 @@ async def test_sealing_interrupts_the_comparison(node, monkeypatch):
         has_started.set()
         await asyncio.Event().wait()
 
-    monkeypatch.setattr(amendment, "find_revocations", hang)
+    monkeypatch.setattr(amendment, "keep_credentials", hang)
     restore = asyncio.ensure_future(node.restore(archive))
     await has_started.wait()
     await node.core.seal_manager.seal()
@@ -170,7 +170,7 @@ async def test_corrupt_current_state_needs_the_flag_that_the_error_names(node, p
 
 
 @pytest.mark.parametrize("step", ["", "rotate", "rekey"])
-async def test_forced_restore_of_an_own_snapshot_keeps_the_decisions_and_starts_no_hold(node, step):
+async def test_forced_restore_of_an_own_snapshot_keeps_the_credentials_and_starts_no_hold(node, step):
     revoked, used = await node.create_token(), await node.create_token(num_uses=2)
     batch = await node.create_token(type="batch")
     archive, share = await node.save(), node.share
@@ -178,7 +178,7 @@ async def test_forced_restore_of_an_own_snapshot_keeps_the_decisions_and_starts_
         await (node.rekey() if step == "rekey" else node.write("sys/rotate"))
     await node.write("auth/token/revoke", body={"token": revoked})
     assert await node.accepts(used)
-    assert "revoked tokens (1)" in await node.restore(archive, force=True)
+    await node.restore(archive, force=True)
     if step == "rekey":
         await node.unseal_again(share)
     assert [await node.accepts(token) for token in (revoked, used, used, batch)] == [
@@ -188,74 +188,6 @@ async def test_forced_restore_of_an_own_snapshot_keeps_the_decisions_and_starts_
         step != "rekey",
     ]
     assert not node.core.components.takeover_hold.is_on_hold()
-
-
-async def log_in_as_later_administrator(node, **fields) -> str:
-    """Create an auth method, a policy, a user and a group, revoke the root token, and return the user's token."""
-    await node.write("sys/auth/userpass", type="userpass")
-    await node.write("sys/policies/acl/admin", policy=EVERYTHING)
-    await node.write("auth/userpass/users/ann", password="x", **fields)
-    login = (await node.write("auth/userpass/login/ann", password="x")).auth
-    await node.write("identity/group", name="admins", policies=["admin"], member_entity_ids=[login.entity_id])
-    await node.write("auth/token/revoke-self")
-    return login.client_token
-
-
-async def test_administrator_who_is_younger_than_the_snapshot_keeps_their_token_for_a_day(node):
-    archive, root_token = await node.save(), node.token
-    node.token = await log_in_as_later_administrator(node)
-    warning = await node.restore(archive)
-    assert "were kept: admin." in warning
-    assert "your token keeps its policies until" in warning
-    assert not await node.accepts(root_token)
-    await node.write("sys/auth/userpass", type="userpass")
-    await node.restore(archive)
-    assert not await node.succeeds("update", "auth/token/renew-self")
-    node.clock.advance(86400)
-    assert not await node.accepts(node.token)
-
-
-async def test_administrator_whose_group_is_younger_than_the_snapshot_keeps_their_entity(node):
-    await node.write("sys/auth/userpass", type="userpass")
-    await node.write("auth/userpass/users/ann", password="x")
-    login = (await node.write("auth/userpass/login/ann", password="x")).auth
-    await node.write("sys/policies/acl/admin", policy=EVERYTHING)
-    archive = await node.save()
-    await node.write("identity/group", name="admins", policies=["admin"], member_entity_ids=[login.entity_id])
-    await node.restore(archive, token=login.client_token)
-    await node.write(f"sys/offboard/{login.entity_id}", token=node.token)
-    assert not await node.accepts(login.client_token)
-
-
-@pytest.mark.parametrize("is_orphan", [True, False])
-async def test_later_token_of_the_operator_survives_unchanged_if_the_snapshot_grants_its_access(node, is_orphan):
-    await node.write("sys/policies/acl/admin", policy=EVERYTHING)
-    archive = await node.save()
-    token = await node.create_token(policies=["admin"], no_parent=is_orphan)
-    before = await node.read("auth/token/lookup-self", token=token)
-    assert await node.restore(archive, token=token) == ""
-    assert await node.read("auth/token/lookup-self", token=token) == before
-    await node.write("auth/token/revoke-accessor", accessor=before["accessor"])
-    assert not await node.accepts(token)
-
-
-@pytest.mark.parametrize("later", ["parent", "auth method", "entity"])
-async def test_operators_token_expires_within_a_day_if_the_snapshot_lacks_what_could_revoke_it(node, later):
-    await node.write("sys/policies/acl/admin", policy=EVERYTHING)
-    await node.write("sys/auth/earlier", type="userpass")
-    archive = await node.save()
-    await node.write("sys/auth/later", type="userpass")
-    path = "auth/earlier" if later == "entity" else "auth/later"
-    await node.write(f"{path}/users/ann", password="x", token_policies=["admin"])
-    if later == "parent":
-        token = await node.create_token(token=await node.create_token(policies=["root"]), policies=["admin"])
-    elif later == "entity":
-        token = (await node.write(f"{path}/login/ann", password="x")).auth.client_token
-    else:
-        draft = TokenEntry(key="", policies=("admin", "default"), path=f"{path}/login", creation_time=node.clock())
-        token, _ = await node.core.components.tokens.create(draft)
-    await node.restore(archive, token=token)
-    assert (await node.read("auth/token/lookup-self", token=token))["ttl"] == 86400
 
 
 async def test_operators_token_that_is_revoked_during_the_upload_is_not_kept(node, monkeypatch):
@@ -268,12 +200,45 @@ async def test_operators_token_that_is_revoked_during_the_upload_is_not_kept(nod
     assert not await node.accepts(token)
 
 
+async def test_dry_run_pauses_no_write(node, monkeypatch):
+    archive = await node.save()
+    run_before(monkeypatch, amendment, "keep_credentials", lambda: node.put("k", "written"))
+    await node.preview(archive)
+    assert await node.get("k") == "written"
+
+
+async def promote_after_snapshot(node, **fields) -> tuple[bytes, str]:
+    """Save a snapshot, and add a user to its group of administrators. Return the snapshot and the user's token."""
+    await node.write("sys/auth/userpass", type="userpass")
+    await node.write("auth/userpass/users/ann", password="x", **fields)
+    login = (await node.write("auth/userpass/login/ann", password="x")).auth
+    await node.write("identity/group", name="admins", policies=["admin"])
+    archive = await node.save()
+    await node.write("sys/policies/acl/admin", policy=EVERYTHING)
+    await node.write("identity/group/name/admins", member_entity_ids=[login.entity_id])
+    return archive, login.client_token
+
+
+async def test_administrator_whom_the_snapshots_group_lacks_keeps_their_policies_for_a_day(node):
+    archive, token = await promote_after_snapshot(node)
+    assert "your token keeps its policies until" in await node.restore(archive, token=token)
+    assert "your token keeps" not in await node.restore(archive, token=token)
+    assert not await node.succeeds("update", "auth/token/renew-self", token=token)
+    node.clock.advance(86400)
+    await node.core.components.expiration.run_until_idle()
+    assert node.core.components.tokens.get_stored(node.core.components.tokens.compute_key(token)) is None
+
+
 @pytest.mark.parametrize("cause", ["older policy", "batch token"])
-async def test_restore_that_would_lock_its_operator_out_is_rejected(node, cause):
+async def test_restore_that_would_lock_its_operator_out_is_rejected_and_revokes_nothing(node, accounts, cause):
     if cause == "older policy":
         await node.write("sys/policies/acl/admin", policy=f'path "{SNAPSHOT}" {{ capabilities = ["read"] }}')
-    archive = await node.save()
-    node.token = await log_in_as_later_administrator(node, token_type="batch" if cause == "batch token" else "service")
+    archive, node.token = await promote_after_snapshot(
+        node, token_type="batch" if cause == "batch token" else "service"
+    )
+    await node.write("sys/mounts/accounts", type="accounts")
+    await node.read("accounts/creds")
     with pytest.raises(BadRequest, match=r"your token could not undo the restore.* -exact"):
         await node.restore(archive)
-    await node.write("sys/mounts/kv", type="kv")
+    await node.read("accounts/creds")
+    assert len(accounts.existing) == 2

@@ -5,9 +5,9 @@ from support.harness.clusters.restores import SNAPSHOT, running_restoring_node
 from support.harness.hold import start_hold
 from support.harness.polling import wait_until
 
-from strongroom_node.core.hold import TakeoverHold, TakeoverState
-from strongroom_node.restore.hold import is_from_another_copy
+from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.runtime.problems.services import check_setup
+from strongroom_node.sdk.errors import BadRequest
 
 pytestmark = pytest.mark.integration
 
@@ -101,14 +101,19 @@ async def test_copy_takes_a_newer_snapshot_of_its_source_whole_and_on_hold(produ
         await copy.write("sys/takeover/activate")
     token = await production.create_token()
     copy.clock.advance(1)
-    assert "is another cluster's" in await copy.restore(await production.save(), force=force)
+    archive = await production.save()
+    needs_exact = is_activated or not force
+    if needs_exact:
+        with pytest.raises(BadRequest, match="does not descend"):
+            await copy.restore(archive, force=force)
+    assert "does not descend" in await copy.restore(archive, force=force, exact=needs_exact)
     assert is_on_hold(copy)
     assert await copy.accepts(token)
 
 
 @pytest.mark.parametrize("is_activated", [False, True])
 @pytest.mark.parametrize("origin", ["source", "copy"])
-async def test_copy_keeps_its_decisions_and_its_hold_with_a_snapshot_of_its_own_past(
+async def test_copy_keeps_its_credentials_and_its_hold_with_a_snapshot_of_its_own_past(
     production, copy, origin, is_activated
 ):
     token = await production.create_token()
@@ -123,22 +128,14 @@ async def test_copy_keeps_its_decisions_and_its_hold_with_a_snapshot_of_its_own_
     assert (await copy.read("sys/takeover"))["origin"] == "recovery"
 
 
-async def test_copy_neither_revokes_nor_advises_deleting_the_accounts_that_an_older_snapshot_lacks(
-    production, copy, accounts
-):
-    older = await production.save()
-    await production.write("sys/mounts/later", type="accounts")
-    lease_id = (await production.request("read", "later/creds")).secret.lease_id
-    await restore_into(copy, production)
-    assert "yourself, but only if the old cluster is stopped" in await copy.restore(older)
-    assert accounts.existing == {lease_id}
-
-
 async def test_source_takes_a_snapshot_of_its_activated_copy_on_hold(production, copy):
     await restore_into(copy, production)
     await copy.write("sys/takeover/activate")
     production.clock.advance(1)
-    assert "is another cluster's" in await production.restore(await copy.save())
+    archive = await copy.save()
+    with pytest.raises(BadRequest, match="does not descend"):
+        await production.restore(archive, force=True)
+    assert "does not descend" in await production.restore(archive, exact=True)
     assert is_on_hold(production)
 
 
@@ -154,25 +151,11 @@ async def test_copy_takes_the_snapshot_of_an_earlier_copy_whole_although_its_ind
     async with running_restoring_node(tmp_path / "third", "", accounts.install) as third:
         third.clock.advance(60)
         await restore_into(third, production, archive)
-        assert "is another cluster's" in await third.restore(await copy.save(), force=True)
+        assert "does not descend" in await third.restore(await copy.save(), force=True)
         assert await third.accepts(token)
         assert third.core.components.takeover_hold.get_state().source_start == (
             copy.core.components.takeover_hold.get_state().converted_at
         )
-
-
-@pytest.mark.parametrize(
-    ("restored_start", "index", "is_foreign"),
-    [(0, 50, False), (2, 50, False), (2, 51, True), (3, 1, True), (4, 99, False)],
-)
-def test_copy_of_a_copy_knows_its_own_past(restored_start, index, is_foreign):
-    current = TakeoverState(4.0, is_recovery=True, source_index=50, source_start=2.0)
-    restored = TakeoverState(restored_start, is_recovery=True) if restored_start else None
-    assert is_from_another_copy(restored, current, index) == is_foreign
-
-
-def test_snapshot_of_a_later_catch_up_is_not_another_copys():
-    assert not is_from_another_copy(TakeoverState(2.0), TakeoverState(1.0), 100)
 
 
 @pytest.mark.parametrize("exact", [False, True])
@@ -181,6 +164,6 @@ async def test_snapshot_brings_back_a_hold_and_never_ends_one(production, exact)
     held = await production.save()
     await production.write("sys/takeover/activate")
     activated = await production.save()
-    for archive, cause in ((held, "was saved on hold"), (activated, "still on hold")):
+    for archive, cause in ((held, "was saved on hold"), (activated, "does not descend" if exact else "still on hold")):
         warning = await production.restore(archive, exact=exact)
         assert [text for text in (cause, COMMAND, "backups are paused") if text not in warning] == []

@@ -1,5 +1,6 @@
-"""People through a restore: deleted, disabled and offboarded ones stay so, and so do their passwords and factors."""
+"""People through a restore: users, entities and second factors stay as they are, and groups are data."""
 
+import msgspec
 import pytest
 
 from strongroom_node.identity import entities, groups, memberships, scim
@@ -22,89 +23,6 @@ async def can_log_in(node, name="ann", password="old") -> bool:
     return await node.succeeds("update", f"auth/userpass/login/{name}", password=password)
 
 
-async def test_deleted_user_and_changed_password_stay_so_while_policies_return(node):
-    for name in ("ann", "bob", "eve"):
-        await add_user(node, name, token_policies=["before"])
-    archive = await node.save()
-    await node.write("auth/userpass/users/ann/policies", token_policies=["after"])
-    await add_user(node, "bob", "new", token_policies=["after"])
-    await node.delete("auth/userpass/users/eve")
-    await add_user(node, "later")
-    assert "changed passwords (1), deleted users (1)" in await node.restore(archive)
-    assert [await can_log_in(node, name) for name in ("bob", "eve", "later")] == [False] * 3
-    assert "before" in (await log_in(node, "ann")).policies
-    assert "before" not in (await log_in(node, "bob", "new")).policies  # he may be a namesake
-
-
-@pytest.mark.parametrize("route", ["", "/password"])
-async def test_policies_of_a_user_return_although_the_same_password_was_written_again(node, route):
-    await add_user(node, "ann", token_policies=["before"])
-    archive = await node.save()
-    await node.write("auth/userpass/users/ann", token_policies=["wrong"])
-    await node.write(f"auth/userpass/users/ann{route}", password="old")
-    assert "changed passwords" not in await node.restore(archive)
-    assert set((await log_in(node)).policies) == {"before", "default"}
-
-
-@pytest.mark.parametrize(
-    ("kind", "path", "fields"),
-    [
-        *((kind, "users/ann", {"policies": "p"}) for kind in ("ldap", "okta", "radius")),
-        ("github", "map/users/ann", {"value": "p"}),
-    ],
-)
-async def test_deleted_user_of_an_external_directory_stays_deleted(root_node, kind, path, fields):
-    await root_node.write(f"sys/auth/{kind}", type=kind)
-    await root_node.write(f"auth/{kind}/{path}", **fields)
-    archive = await root_node.save()
-    await root_node.delete(f"auth/{kind}/{path}")
-    assert "deleted users (1)" in await root_node.restore(archive)
-    assert not await root_node.succeeds("list", f"auth/{kind}/{path.removesuffix('ann')}")
-
-
-async def test_destroyed_auth_method_returns_with_its_users_entities_and_groups_but_not_its_tokens(node):
-    await add_user(node)
-    login = await log_in(node)
-    await node.write("sys/policies/acl/team", policy='path "a" { capabilities = ["read"] }')
-    await node.write("identity/group", name="team", policies=["team"], member_entity_ids=[login.entity_id])
-    archive = await node.save()
-    for path in ("identity/group/name/team", f"identity/entity/id/{login.entity_id}", "sys/policies/acl/team"):
-        await node.delete(path)
-    await node.delete("sys/auth/userpass")
-    await node.restore(archive)
-    assert not await node.accepts(login.client_token)
-    again = await log_in(node)
-    assert (again.entity_id, list(again.identity_policies)) == (login.entity_id, ["team"])
-
-
-async def test_users_return_if_the_erasure_of_their_auth_method_was_interrupted(root_node):
-    await add_user(root_node)
-    archive = await root_node.save()
-    await root_node.delete("auth/userpass/users/ann")
-    await root_node.core.mount_manager._taint_mount(root_node.core.components.mounts.get("auth/userpass/"))
-    await root_node.restore(archive)
-    assert await can_log_in(root_node)
-
-
-async def test_people_that_a_restore_has_discarded_return_with_a_later_snapshot_until_they_are_deleted(node):
-    await add_user(node, "first")
-    too_early = await node.save()
-    for name in ("ann", "changed", "deleted"):
-        await add_user(node, name)
-    login = await log_in(node)
-    archive = await node.save()
-    await add_user(node, "changed", "new")
-    await node.delete("auth/userpass/users/deleted")
-    for each in (too_early, too_early, archive):
-        await node.restore(each)
-    assert [await can_log_in(node, name) for name in ("ann", "changed", "deleted")] == [True, False, False]
-    assert (await log_in(node)).entity_id == login.entity_id
-    assert not await node.accepts(login.client_token)
-    await node.delete("auth/userpass/users/ann")
-    await node.restore(archive)
-    assert not await can_log_in(node)
-
-
 @pytest.mark.parametrize("is_in_snapshot", [True, False])
 @pytest.mark.parametrize("action", ["disable", "offboard"])
 async def test_disabled_person_stays_locked_out_even_if_the_snapshot_lacks_their_entity(node, action, is_in_snapshot):
@@ -119,7 +37,7 @@ async def test_disabled_person_stays_locked_out_even_if_the_snapshot_lacks_their
     path = f"identity/entity/id/{login.entity_id}"
     await node.write(path, name="taken")
     await (node.write(path, disabled=True) if action == "disable" else node.write(f"sys/offboard/{login.entity_id}"))
-    assert "disabled entities (1)" in await node.restore(archive)
+    await node.restore(archive)
     assert [await can_log_in(node), await node.accepts(login.client_token)] == [False, False]
     await node.write(path, disabled=False)
     assert [await can_log_in(node), await node.accepts(login.client_token)] == [True, action == "disable"]
@@ -135,36 +53,6 @@ async def test_person_who_was_offboarded_and_enabled_again_logs_in_but_has_no_ol
     assert [await can_log_in(node), await node.accepts(login.client_token)] == [True, False]
 
 
-@pytest.mark.parametrize(
-    ("before", "after", "expected"),
-    [
-        ("", "", None),
-        ("", "offboard", {"disabled": True}),
-        ("disable", "", {"disabled": True}),
-        ("", "merge", {"disabled": False}),
-        ("", "merge and disable", {"disabled": True}),
-    ],
-)
-async def test_entity_that_is_gone_stays_deleted_unless_it_was_merged_or_bans_a_login(node, before, after, expected):
-    await add_user(node)
-    entity_id = (await log_in(node)).entity_id
-    path = f"identity/entity/id/{entity_id}"
-    await node.write(path, disabled=bool(before))
-    target_id = (await node.write("identity/entity", name="target")).data["id"]
-    archive = await node.save()
-    if after.startswith("merge"):
-        await node.write("identity/entity/merge", to_entity_id=target_id, from_entity_ids=[entity_id])
-        await node.write(f"identity/entity/id/{target_id}", disabled=after != "merge")
-    else:
-        if after:
-            await node.write(f"sys/offboard/{entity_id}")
-        await node.delete(path)
-    await node.restore(archive)
-    assert (
-        {"disabled": (await node.read(path))["disabled"]} if await node.succeeds("read", path) else None
-    ) == expected
-
-
 async def test_deleted_alias_stays_deleted_unless_its_auth_method_went_with_it(node):
     await add_user(node)
     entity_id = (await log_in(node)).entity_id
@@ -173,7 +61,7 @@ async def test_deleted_alias_stays_deleted_unless_its_auth_method_went_with_it(n
     await node.restore(archive)
     (alias,) = (await node.read(f"identity/entity/id/{entity_id}"))["aliases"]
     await node.delete(f"identity/entity-alias/id/{alias['id']}")
-    assert "deleted aliases (1)" in await node.restore(archive)
+    await node.restore(archive)
     assert (await log_in(node)).entity_id != entity_id
 
 
@@ -279,7 +167,8 @@ async def test_member_of_an_external_group_stays_removed_only_if_the_provider_re
             await node.delete(f"identity/group-alias/id/{alias.data['id']}")
         await report_groups()
     await node.restore(archive)
-    assert groups.list_direct_groups(view, login.entity_id) == ([] if cause == "login" else [group_id])
+    member_ids = groups.list_members(view, group_id)
+    assert member_ids == ([target_id] if cause == "merge" else [] if cause == "login" else [login.entity_id])
 
 
 async def test_user_who_is_locked_out_after_failed_logins_stays_so(node):
@@ -291,3 +180,182 @@ async def test_user_who_is_locked_out_after_failed_logins_stays_so(node):
     assert not await can_log_in(node)
     node.clock.advance(16 * 60)
     assert await can_log_in(node)
+
+
+async def test_users_stay_as_they_are_through_an_earlier_and_then_a_later_snapshot(node):
+    too_early = await node.save()
+    for name in ("ann", "bob", "eve"):
+        await add_user(node, name)
+    archive = await node.save()
+    await add_user(node, "bob", "new")
+    await node.delete("auth/userpass/users/eve")
+    await add_user(node, "later")
+    for each in (too_early, archive):
+        await node.restore(each)
+    path = "auth/userpass/users/"
+    assert await node.read_report() == {
+        "still_deleted": [f"{path}eve"],
+        "kept": [f"{path}later"],
+        "changed": [f"{path}bob"],
+    }
+    assert [await can_log_in(node, name) for name in ("ann", "bob", "eve", "later")] == [True, False, False, True]
+    assert await can_log_in(node, "bob", "new")
+
+
+@pytest.mark.parametrize("is_erased", [False, True])
+@pytest.mark.parametrize("is_offboarded", [False, True])
+async def test_destroyed_auth_method_returns_with_its_people_but_not_their_tokens(node, is_offboarded, is_erased):
+    await add_user(node)
+    login = await log_in(node)
+    await node.write(f"identity/entity/id/{login.entity_id}", name="ann")
+    await node.write("identity/group", name="team", policies=["team"], member_entity_ids=[login.entity_id])
+    method_id = (await node.write("identity/mfa/method/totp", issuer="i")).data["method_id"]
+    await node.write("identity/mfa/method/totp/admin-generate", method_id=method_id, entity_id=login.entity_id)
+    archive = await node.save()
+    if is_offboarded:
+        await node.write(f"sys/offboard/{login.entity_id}")
+    for path in (
+        "identity/group/name/team",
+        "auth/userpass/users/ann",
+        "identity/entity/name/ann",
+        "sys/auth/userpass",
+    ):
+        await node.delete(path)
+    if is_erased:
+        await node.delete("sys/trash/auth/userpass")
+    await node.write("identity/entity", name="ann")
+    await node.restore(archive)
+    returned = ["auth/userpass/" if is_erased else "auth/userpass/users/ann", "identity/entity/name/ann-restored"]
+    assert (await node.read_report())["returned_with_credentials"] == returned
+    assert [await node.accepts(login.client_token), await can_log_in(node)] == [False, not is_offboarded]
+    await node.write("identity/entity/name/ann-restored", disabled=False)
+    again = await log_in(node)
+    assert (again.entity_id, list(again.identity_policies)) == (login.entity_id, ["team"])
+    assert any(key.endswith(f"mfa/secret/{method_id}/{login.entity_id}") for key in node.store.barrier.root_view.walk())
+
+
+async def test_entity_with_an_alias_on_a_remaining_method_stays_deleted_and_leaves_its_groups(node):
+    await add_user(node)
+    entity_id = (await log_in(node)).entity_id
+    accessor = (await node.read("sys/auth"))["token/"]["accessor"]
+    await node.write("identity/entity-alias", name="ann", canonical_id=entity_id, mount_accessor=accessor)
+    await node.write(f"identity/entity/id/{entity_id}", name="ann")
+    await node.write("identity/group", name="team", member_entity_ids=[entity_id])
+    archive = await node.save()
+    for path in ("auth/userpass/users/ann", "identity/entity/name/ann", "sys/auth/userpass"):
+        await node.delete(path)
+    await node.restore(archive)
+    assert (await node.read_report())["still_deleted"] == ["identity/entity/name/ann"]
+    assert not (await node.read("identity/group/name/team"))["member_entity_ids"]
+
+
+async def test_members_of_a_group_return_and_follow_a_merge(node):
+    removed, added, merged, target = [(await node.write("identity/entity", name=name)).data["id"] for name in "abcd"]
+    await node.write("identity/group", name="team", member_entity_ids=[removed, merged])
+    archive = await node.save()
+    await node.write("identity/group/name/team", member_entity_ids=[added])
+    await node.write("identity/entity/merge", to_entity_id=target, from_entity_ids=[merged])
+    await node.restore(archive)
+    assert set((await node.read("identity/group/name/team"))["member_entity_ids"]) == {removed, target}
+    assert "still_deleted" not in await node.read_report()
+
+
+async def test_later_group_gives_way_to_the_name_and_alias_of_the_snapshots(node):
+    async def create_group() -> str:
+        group_id = (await node.write("identity/group", name="team", type="external")).data["id"]
+        await node.write("identity/group-alias", name="team", mount_accessor=accessor, canonical_id=group_id)
+        return group_id
+
+    await add_user(node)
+    accessor = (await node.read("sys/auth"))["userpass/"]["accessor"]
+    former_id = await create_group()
+    archive = await node.save()
+    await node.delete("identity/group/name/team")
+    later_id = await create_group()
+    await node.restore(archive)
+    assert (await node.read_report())["renamed"] == ["identity/group/name/team -> identity/group/name/team-later"]
+    stored = [await node.read(f"identity/group/name/{name}") for name in ("team", "team-later")]
+    assert [(group["id"], bool(group["alias"])) for group in stored] == [(former_id, True), (later_id, False)]
+
+
+async def test_links_of_a_later_group_form_no_cycle_with_the_snapshots(root_node):
+    node = root_node
+    child_id = (await node.write("identity/group", name="child")).data["id"]
+    parent_id = (await node.write("identity/group", name="parent", member_group_ids=[child_id])).data["id"]
+    archive = await node.save()
+    await node.write("identity/group/name/parent", member_group_ids=[])
+    later_id = (await node.write("identity/group", name="later", member_group_ids=[parent_id])).data["id"]
+    await node.write("identity/group/name/child", member_group_ids=[later_id])
+    await node.restore(archive)
+    assert child_id not in groups.list_ancestors(node.core.components.identity.view, [child_id])
+
+
+async def test_later_entity_keeps_its_membership_in_a_group_of_a_child_namespace(root_node):
+    node = root_node
+    await node.write("sys/namespaces/team")
+    await node.write("team/identity/group", name="denied")
+    archive = await node.save()
+    entity_id = (await node.write("identity/entity", name="later")).data["id"]
+    await node.write("team/identity/group/name/denied", member_entity_ids=[entity_id])
+    await node.restore(archive)
+    assert (await node.read("team/identity/group/name/denied"))["member_entity_ids"] == [entity_id]
+
+
+async def test_enforcements_of_both_states_apply(root_node):
+    node = root_node
+    method_id = (await node.write("identity/mfa/method/totp", issuer="i")).data["method_id"]
+    fields = {"mfa_method_ids": [method_id], "auth_method_types": ["userpass"]}
+    await node.write("identity/mfa/login-enforcement/saved", **fields)
+    archive = await node.save()
+    await node.delete("identity/mfa/login-enforcement/saved")
+    await node.write("identity/mfa/login-enforcement/later", **fields)
+    await node.restore(archive)
+    assert (await node.request("list", "identity/mfa/login-enforcement")).data["keys"] == ["later", "saved"]
+
+
+async def test_oidc_keys_and_clients_stay_as_they_are_and_deleted_ones_return(node):
+    async def read_key_ids() -> set[str]:
+        return {key["kid"] for key in msgspec.json.decode((await node.request("read", keys_path)).raw.body)["keys"]}
+
+    keys_path = f"{node.prefix}identity/oidc/.well-known/keys"
+    await node.write("identity/oidc/key/k", algorithm="ES256", allowed_client_ids=["*"])
+    await node.write("identity/oidc/role/r", key="k")
+    await node.write("identity/oidc/client/deleted", key="k")
+    client = await node.read("identity/oidc/client/deleted")
+    archive = await node.save()
+    await node.write("identity/oidc/key/k/rotate", verification_ttl=0)
+    await node.delete("identity/oidc/client/deleted")
+    await node.write("identity/oidc/client/later", key="k")
+    key_ids = await read_key_ids()
+    await node.restore(archive)
+    assert await node.read_report() == {
+        "returned_with_credentials": ["identity/oidc/client/deleted"],
+        "kept": ["identity/oidc/client/later"],
+        "changed": ["identity/oidc/key/k"],
+    }
+    assert (await read_key_ids(), await node.read("identity/oidc/client/deleted")) == (key_ids, client)
+
+
+@pytest.mark.parametrize("deleted", ["group", "client"])
+async def test_group_of_a_scim_client_returns_managed_and_has_members_only_if_the_client_returns_too(
+    root_node, deleted
+):
+    node = root_node
+    view = node.core.components.identity.view
+    principal = (await node.write("identity/entity", name="provider")).data["id"]
+    await node.write("identity/scim/client/idp", access_grant_principal=principal)
+    client = scim.get_client(view, "idp")
+    group_id = (await node.write("identity/group", name="managed", member_entity_ids=[principal])).data["id"]
+    with view.transaction() as tx:
+        scim.put_resource(tx, client, "group", group_id, scim.SCIMResource(attributes={}, updated=0))
+    await tx.commit()
+    archive = await node.save()
+    with view.transaction() as tx:  # as the provider's request, or the client's deletion, does
+        scim.delete_resource(tx, client, "group", group_id)
+        groups.delete(tx, groups.get(tx, group_id))
+        if deleted == "client":
+            scim.delete_client(tx, client)
+    await tx.commit()
+    await node.restore(archive)
+    assert scim.get_owner(view, "group", group_id) == scim.get_client_by_principal(view, principal) == client
+    assert groups.list_members(view, group_id) == [principal] * (deleted == "client")

@@ -4,8 +4,8 @@ import pytest
 from support.harness.clusters.restores import SNAPSHOT
 from support.harness.polling import wait_until
 
-from strongroom_node.restore import comparison
 from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.restore import states
 
 pytestmark = pytest.mark.integration
 
@@ -30,23 +30,24 @@ async def test_revoked_token_stays_revoked_unless_the_restore_is_exact(node, pat
     archive = await node.save()
     await node.write(f"auth/token/{path}", body={"token": tokens[1]})
     later = await node.create_token()
-    assert f"revoked tokens ({survivors.count(False)})" in await node.restore(archive)
+    await node.restore(archive)
     for _ in range(2):
-        assert [await node.accepts(token) for token in (*tokens, batch, later)] == [*survivors, False, False]
+        assert [await node.accepts(token) for token in (*tokens, batch, later)] == [*survivors, False, True]
         await node.restore(archive)
     assert await node.restore(archive, exact="true") == ""
     assert all([await node.accepts(token) for token in (*tokens, batch)])
 
 
 async def test_comparison_continues_after_a_page_of_keys(root_node, monkeypatch):
-    monkeypatch.setattr(comparison, "_PAGE_KEYS", 3)
+    monkeypatch.setattr(states, "_PAGE_KEYS", 3)
+    monkeypatch.setattr(states, "_PAGE_BYTES_MAX", 1)
     tokens = [await root_node.create_token() for _ in range(20)]
     archive = await root_node.save()
     for token in tokens[::2]:
         await root_node.write("auth/token/revoke", body={"token": token})
-        await root_node.create_token()
+        tokens.append(await root_node.create_token())
     await root_node.restore(archive)
-    assert [await root_node.accepts(token) for token in tokens] == [False, True] * 10
+    assert [await root_node.accepts(token) for token in tokens] == [False, True] * 10 + [True] * 10
 
 
 async def test_orphan_survives_the_revocation_of_its_former_grandparent(node):
@@ -68,6 +69,7 @@ async def test_token_whose_revocation_is_in_progress_takes_its_children_with_it(
     await tx.commit()
     root_node.core.active_duties.restart = lambda: None
     await root_node.restore(archive)
+    await root_node.core.components.expiration.run_until_idle()
     assert not any([await root_node.accepts(token) for token in tokens])
 
 
@@ -109,65 +111,11 @@ async def test_renewed_token_and_lease_outlive_their_expiry_in_the_snapshot(node
         node.clock.advance(400)
         await node.write("auth/token/renew-self", token=token)
         await node.write("sys/leases/renew", lease_id=lease_id)
-    assert await node.restore(archive) == ""
+    await node.restore(archive)
     assert await node.accepts(token)
     assert (await node.write("sys/leases/lookup", lease_id=lease_id)).data["ttl"] == 600
     assert len([key for key in node.store.barrier.root_view.walk() if "lease/due/" in key]) == 2
     assert accounts.existing == {lease_id}
-
-
-async def test_expired_token_is_not_reported_as_revoked(root_node):
-    token = await root_node.create_token(ttl=60)
-    archive = await root_node.save()
-    root_node.clock.advance(61)
-    await root_node.core.components.expiration.run_until_idle()
-    assert await root_node.restore(archive) == ""
-    assert root_node.core.components.tokens.get_stored(root_node.core.components.tokens.compute_key(token)) is None
-
-
-async def test_leases_issued_or_revoked_since_the_snapshot_are_revoked(node, accounts):
-    async def issue(mount: str) -> str:
-        return (await node.request("read", f"{node.prefix}{mount}/creds")).secret.lease_id
-
-    await node.write("sys/mounts/accounts", type="accounts")
-    kept, revoked = await issue("accounts"), await issue("accounts")
-    archive = await node.save()
-    await node.write("sys/leases/revoke", lease_id=revoked)
-    await node.write("sys/mounts/later", type="accounts")
-    await issue("accounts")
-    await issue("later")
-    assert "could not be revoked" not in await node.restore(archive)
-    await wait_until(lambda: accounts.existing == {kept})
-    assert not await node.succeeds("update", "sys/leases/renew", lease_id=revoked)
-
-
-@pytest.mark.parametrize("is_down", [False, True])
-async def test_lease_of_a_later_namespace_is_revoked_or_reported(root_node, accounts, is_down):
-    archive = await root_node.save()
-    await root_node.write("sys/namespaces/later")
-    await root_node.write("later/sys/mounts/accounts", type="accounts")
-    await root_node.read("later/accounts/creds")
-    accounts.is_down = is_down
-    assert ("1 lease(s) of mounts that the snapshot lacks" in await root_node.restore(archive)) == is_down
-    assert len(accounts.existing) == is_down
-
-
-@pytest.mark.parametrize("kind", ["service", "batch"])
-async def test_tokens_of_a_deleted_namespace_stay_revoked_while_its_data_returns(root_node, kind):
-    node = root_node
-    await node.write("sys/namespaces/team")
-    token = (await node.write("team/auth/token/create", policies=["default"], type=kind)).auth.client_token
-    await node.write("team/identity/entity", name="ann")
-    archive = await node.save()
-    await node.core.duties.stop()  # so that the namespace still stores its tokens
-    await node.delete("sys/namespaces/team")
-    await node.restore(archive)
-    assert not await node.succeeds("read", "team/auth/token/lookup-self", token=token)
-    await node.delete("sys/namespaces/team")
-    await node.delete("sys/trash/namespaces/team")
-    await wait_until(lambda: not node.store.barrier.root_view.walk("ns/"))
-    await node.restore(archive)
-    assert await node.read("team/identity/entity/name/ann")
 
 
 async def test_denied_request_stays_denied(root_node):
@@ -202,4 +150,25 @@ async def test_policy_can_deny_an_exact_restore(root_node):
     archive = await root_node.save()
     with pytest.raises(Exception, match="permission denied"):
         await root_node.restore(archive, token=token, exact="true")
-    assert await root_node.restore(archive, token=token) == ""
+    await root_node.restore(archive, token=token)
+
+
+async def test_later_leases_stay_and_end_with_their_token(node, accounts):
+    async def issue(mount: str, token: str) -> str:
+        return (await node.request("read", f"{node.prefix}{mount}/creds", token=token)).secret.lease_id
+
+    await node.write("sys/mounts/accounts", type="accounts")
+    kept, revoked = await issue("accounts", node.token), await issue("accounts", node.token)
+    archive = await node.save()
+    await node.write("sys/leases/revoke", lease_id=revoked, sync=True)
+    await node.write("sys/mounts/later", type="accounts")
+    await node.write("sys/namespaces/child")
+    await node.write("child/sys/mounts/accounts", type="accounts")
+    await node.write("sys/policies/acl/app", policy='path "*" { capabilities = ["read"] }')
+    token = await node.create_token(policies=["app"])
+    later = {await issue(mount, token) for mount in ("accounts", "later", "child/accounts")}
+    await node.restore(archive)
+    renewals = [await node.succeeds("update", "sys/leases/renew", lease_id=each) for each in (kept, revoked)]
+    assert (renewals, accounts.existing) == ([True, False], {kept, *later})
+    await node.write("auth/token/revoke", body={"token": token})
+    await wait_until(lambda: accounts.existing == {kept})

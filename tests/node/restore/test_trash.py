@@ -1,7 +1,8 @@
-"""The decisions about a mount or a namespace that is in the trash, in the snapshot or in the current state."""
+"""The credentials of a mount or a namespace that is in the trash, in the snapshot or in the current state."""
 
 import pytest
 from cryptography import x509
+from support.harness.clusters.restores import running_restoring_node
 from support.harness.polling import wait_until
 
 pytestmark = pytest.mark.integration
@@ -61,115 +62,9 @@ async def test_namespace_that_was_locked_and_then_deleted_returns_locked(root_no
     archive = await node.save()
     key = (await node.write("sys/namespaces/api-lock/lock/team")).data["unlock_key"]
     await delete_namespaces(node, "team")
-    assert "locked namespaces (1)" in await node.restore(archive)
+    await node.restore(archive)
     assert not await node.succeeds("read", "team/sys/mounts")
     await node.write("sys/namespaces/api-lock/unlock/team", unlock_key=key)
-
-
-@pytest.mark.parametrize("is_deleted_again", [False, True])
-async def test_namespace_in_the_snapshots_trash_gets_the_decisions_since_its_undo(root_node, is_deleted_again):
-    node = root_node
-    await node.write("sys/namespaces/team")
-    await node.write("team/sys/namespaces/child")
-    node.prefix = "team/child/"
-    serial = await create_certificate(node)
-    await node.write("sys/auth/userpass", type="userpass")
-    for name in ("ann", "bob"):
-        await add_user(node, name)
-    await delete_namespaces(node, "team/child", "team")
-    await node.request("update", "sys/namespaces/team")  # a namesake
-    trash = (await node.request("read", "sys/trash/namespaces")).data
-    archive = await node.save()
-
-    async def undo() -> None:
-        await node.request("update", "sys/trash/namespaces/team", to="old")
-        await node.request("update", "old/sys/trash/namespaces/child")
-
-    node.clock.advance(1)
-    node.prefix = "old/child/"
-    await undo()
-    await node.write("pki/revoke", serial_number=serial)
-    await node.delete("auth/userpass/users/ann")
-    token = await node.create_token(type="batch")
-    key = (await node.request("update", "sys/namespaces/api-lock/lock/old/child")).data["unlock_key"]
-    if is_deleted_again:
-        await delete_namespaces(node, "old/child", "old")
-    await node.restore(archive)
-    assert list_namespace_paths(node) == ["team/"]
-    (entry,) = (await node.request("read", "sys/trash/namespaces")).data["namespaces"]
-    assert {**entry, "bytes": 0} == {**trash["namespaces"][0], "bytes": 0}
-    await undo()
-    await node.request("update", "sys/namespaces/api-lock/unlock/old/child", unlock_key=key)
-    assert [await can_log_in(node, name) for name in ("ann", "bob")] == [False, True]
-    assert (await count_crl_entries(node), await node.accepts(token)) == (1, False)
-
-
-@pytest.mark.parametrize("is_disabled_again", [False, True])
-async def test_mounts_in_the_snapshots_trash_get_the_decisions_since_their_undo(node, is_disabled_again):
-    mounts = ("mounts/pki", "auth/userpass")
-    serial = await create_certificate(node)
-    await node.write("sys/auth/userpass", type="userpass")
-    for name in ("ann", "bob", "later"):
-        await add_user(node, name)
-    ann, bob = [(await log_in(node, name)).entity_id for name in ("ann", "bob")]
-    for mount in mounts:
-        await node.delete(f"sys/{mount}")
-    listings = ("sys/mounts", "sys/auth", "sys/trash/mounts", "sys/trash/auth")
-    before = [await node.read(path) for path in listings]
-    archive = await node.save()
-    node.clock.advance(1)
-    for mount in mounts:
-        await node.write(f"sys/trash/{mount}")
-    await node.write("pki/revoke", serial_number=serial)
-    await node.delete("auth/userpass/users/ann")
-    await node.write(f"identity/entity/id/{(await log_in(node, 'later')).entity_id}", disabled=True)
-    for mount in mounts if is_disabled_again else ():
-        await node.delete(f"sys/{mount}")
-    await node.restore(archive)
-    assert [await node.read(path) for path in listings] == before
-    assert (await node.read(f"identity/entity/id/{bob}"))["aliases"] == []
-    for mount in mounts:
-        await node.write(f"sys/trash/{mount}")
-    assert await count_crl_entries(node) == 1
-    assert [await can_log_in(node, name) for name in ("ann", "later")] == [False, False]
-    await add_user(node)
-    assert [(await log_in(node, name)).entity_id in {ann, bob} for name in ("ann", "bob")] == [False, True]
-
-
-@pytest.mark.parametrize("is_down", [False, True])
-@pytest.mark.parametrize("entry", ["namespaces/team", "mounts/accounts"])
-async def test_lease_from_after_an_undo_is_revoked_or_reported(root_node, accounts, entry, is_down):
-    node = root_node
-    if entry == "namespaces/team":
-        await node.write("sys/namespaces/team")
-        node.prefix = "team/"
-    await node.write("sys/mounts/accounts", type="accounts")
-    await (delete_namespaces(node, "team") if node.prefix else node.delete("sys/mounts/accounts"))
-    archive = await node.save()
-    await node.request("update", f"sys/trash/{entry}")
-    lease_id = (await node.request("read", f"{node.prefix}accounts/creds")).secret.lease_id
-    accounts.is_down = is_down
-    assert ("1 lease(s) of mounts that the snapshot lacks" in await node.restore(archive)) == is_down
-    assert len(accounts.existing) == is_down
-    await node.request("update", f"sys/trash/{entry}")
-    assert not await node.succeeds("update", "sys/leases/lookup", lease_id=lease_id)
-
-
-@pytest.mark.parametrize("steps", ["delete", "delete entity", "delete create"])
-async def test_namesake_gets_no_entity_of_a_user_who_was_deleted_before_their_auth_method(node, steps):
-    await node.write("sys/auth/userpass", type="userpass")
-    await add_user(node)
-    entity_id = (await log_in(node)).entity_id
-    archive = await node.save()
-    await node.delete("auth/userpass/users/ann")
-    if "entity" in steps:
-        await node.delete(f"identity/entity/id/{entity_id}")
-    if "create" in steps:
-        await add_user(node, password="new")
-    await node.delete("sys/auth/userpass")
-    await node.restore(archive)
-    await add_user(node, password="new")
-    assert (await log_in(node, password="new")).entity_id != entity_id
 
 
 @pytest.mark.parametrize("state", ["enabled", "tainted", "in the trash"])
@@ -196,3 +91,91 @@ async def test_person_who_was_disabled_before_their_auth_method_stays_so_if_the_
     await node.delete("sys/auth/userpass")
     await node.restore(archive)
     assert not await can_log_in(node)
+
+
+@pytest.mark.parametrize("is_deleted_again", [False, True])
+@pytest.mark.parametrize("entries", [["namespaces/team"], ["mounts/pki", "auth/userpass"]])
+async def test_what_is_in_the_snapshots_trash_stays_as_it_is_now(tmp_path, entries, is_deleted_again):
+    async def delete() -> None:
+        for entry in entries:
+            await (delete_namespaces(node, "team") if node.prefix else node.delete(f"sys/{entry}"))
+
+    async def undo() -> None:
+        for entry in entries:
+            await node.request("update", f"sys/trash/{entry}")
+
+    async with running_restoring_node(tmp_path, undo_window=3600) as node:
+        if entries == ["namespaces/team"]:
+            await node.write("sys/namespaces/team")
+            node.prefix = "team/"
+        serial = await create_certificate(node)
+        await node.write("sys/auth/userpass", type="userpass")
+        for name in ("ann", "bob"):
+            await add_user(node, name)
+        await delete()
+        archive = await node.save()
+        await undo()
+        await node.write("pki/revoke", serial_number=serial)
+        await node.delete("auth/userpass/users/ann")
+        if is_deleted_again:
+            await delete()
+        await node.restore(archive)
+        if is_deleted_again:
+            await undo()
+        assert [await can_log_in(node, name) for name in ("ann", "bob")] == [False, True]
+        assert await count_crl_entries(node) == 1
+
+
+@pytest.mark.parametrize("state", ["being deleted", "in the trash", "being erased", "erased"])
+async def test_namespace_returns_without_tokens_and_is_named_if_it_has_the_snapshots_credentials(node, accounts, state):
+    parent = node.prefix
+    await node.write("sys/namespaces/shop")
+    node.prefix += "shop/"
+    await node.write("sys/auth/userpass", type="userpass")
+    await node.write("sys/mounts/accounts", type="accounts")
+    for name in ("ann", "bob"):
+        await add_user(node, name)
+    await node.write("sys/policies/acl/app", policy='path "accounts/*" { capabilities = ["read"] }')
+    tokens = [await node.create_token(policies=["app"], type=kind) for kind in ("service", "batch")]
+    if state == "being deleted":
+        await node.read("accounts/creds", token=tokens[0])
+    archive = await node.save()
+    await node.delete("auth/userpass/users/ann")
+    if state.startswith("being"):
+        await node.core.duties.stop()
+        await node.request("delete", f"{parent}sys/namespaces/shop")
+    else:
+        await delete_namespaces(node, f"{parent}shop")
+    if state == "being erased":
+        store = node.core.namespaces.store
+        record = next(each for each in map(store.get, store.records_view.list_page()) if each.tainted)
+        with store.transaction() as tx:
+            node.core.namespaces.trash.set_window(tx, record, 0)
+            for directory in ("lease", "auth"):
+                tx.for_view(store.create_scope(record.id).view("")).delete_tree(directory)
+        await tx.commit()
+    elif state == "erased":
+        await node.request("delete", f"{parent}sys/trash/namespaces/shop")
+    await node.restore(archive)
+    is_erased = state.endswith("erased")
+    assert ("" in (await node.read_report()).get("returned_with_credentials", ())) == is_erased
+    assert [await can_log_in(node, name) for name in ("ann", "bob")] == [is_erased, True]
+    assert [await node.accepts(token) for token in tokens] == [False, False]
+    await wait_until(lambda: not accounts.existing)
+
+
+@pytest.mark.parametrize("has_alias", [False, True])
+async def test_user_stays_deleted_if_their_disabled_method_has_a_user_or_alias_left(node, has_alias):
+    await node.write("sys/auth/userpass", type="userpass")
+    await add_user(node)
+    entity_id = (await node.write("identity/entity", name="bob")).data["id"]
+    archive = await node.save()
+    await node.delete("auth/userpass/users/ann")
+    if has_alias:
+        accessor = (await node.read("sys/auth"))["userpass/"]["accessor"]
+        await node.write("identity/entity-alias", name="bob", canonical_id=entity_id, mount_accessor=accessor)
+    else:
+        await add_user(node, "bob")
+    await node.delete("sys/auth/userpass")
+    await node.restore(archive)
+    assert (await can_log_in(node), (await node.read_report())["still_deleted"]) == (False, ["auth/userpass/users/ann"])

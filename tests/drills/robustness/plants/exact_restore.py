@@ -1,7 +1,7 @@
-"""The behavior of 0.9.0, put back: a restore revives what was revoked since its snapshot."""
+"""A restore takes its tokens from the snapshot, and so revives those that were revoked since."""
 
 from unittest.mock import AsyncMock, patch
 
-from strongroom_node.restore.amendment import Amendment
+from strongroom_node.restore.contents import NamespaceContents
 
-patch.object(Amendment, "_keep_decisions", AsyncMock()).start()
+patch.object(NamespaceContents, "_keep_tokens_and_leases", AsyncMock()).start()
