@@ -87,3 +87,20 @@ async def test_versions_of_two_histories_are_not_mixed(node):
     await node.restore(archive)
     await node.write("transit/keys/k.restored/soft-delete-restore")
     assert await decrypts(node, "k", current) + await decrypts(node, "k.restored", former) == [True, True]
+
+
+@pytest.mark.parametrize("is_raised_before", [False, True])
+async def test_completed_key_has_the_higher_minimum_version_of_both_states(node, is_raised_before):
+    first = await encrypt(node)
+    await node.write("transit/keys/k/rotate")
+    too_early = await node.save()
+    await node.write("transit/keys/k/rotate")
+    await node.write("transit/keys/k/config", min_decryption_version=2 if is_raised_before else 1)
+    third = await encrypt(node)
+    archive = await node.save()
+    await delete_key(node)
+    await node.restore(too_early)
+    await node.write("transit/keys/k/soft-delete-restore")
+    await node.write("transit/keys/k/config", min_decryption_version=1 if is_raised_before else 2)
+    await node.restore(archive)
+    assert await decrypts(node, "k", first, third) == [False, True]

@@ -66,7 +66,7 @@ async def _return_key(states: RestoreStates, name: str, key: TransitKey, version
     if existing is None:
         key = replace(key, id=generate_key_id(), soft_deleted=True)
     else:
-        key = replace(key, id=existing.id, soft_deleted=existing.soft_deleted)
+        key = _add_versions(existing, key)
     async for number, version in iter_time_sliced(versions.items()):
         with states.restored.transaction() as tx:
             tx.put(f"{VERSIONS}{key.id}/{number}", version)
@@ -75,6 +75,18 @@ async def _return_key(states: RestoreStates, name: str, key: TransitKey, version
     states.report(Outcome.SOFT_DELETED if key.soft_deleted else Outcome.RETURNED, f"keys/{free_name}")
     if attempt:
         states.report_rename(f"keys/{name}", f"keys/{free_name}")
+
+
+def _add_versions(existing: TransitKey, later: TransitKey) -> TransitKey:
+    """Return a key with the versions of its later state, and the higher minimum versions of the two."""
+    decryption = max(existing.min_decryption_version, later.min_decryption_version)
+    encryption = max(existing.min_encryption_version, later.min_encryption_version)
+    return replace(
+        existing,
+        creation_times=later.creation_times,
+        min_decryption_version=decryption,
+        min_encryption_version=encryption and max(encryption, decryption),
+    )
 
 
 RESTORE_RULES: Final = RestoreRules(
