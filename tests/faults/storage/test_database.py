@@ -77,6 +77,33 @@ def create_copy(cluster, database_server, dump):
     return copy, account
 
 
+@pytest.mark.parametrize("is_clone", [False, True], ids=["under running nodes", "clone"])
+def test_snapshot_that_is_newer_than_a_dump_needs_exact(tmp_path, account, database_server, is_clone):
+    path = "sys/storage/raft/snapshot"
+    with running_database_cluster(tmp_path, account.url, 1) as cluster:
+        node = cluster.leader()
+        older = cluster.root(node, "GET", path).raw
+        dump = account.dump()
+        cluster.root(node, "PUT", SECRET, {"state": "lost"})
+        newer = cluster.root(node, "GET", path).raw
+        copy, _ = create_copy(cluster, database_server, dump)
+        with closing(copy):
+            if is_clone:
+                cluster, node = copy, copy["n0"]
+            else:
+                account.run_script(dump)
+                wait_for_problem(cluster, node, "database_diverged")
+                cluster.stop(node)
+                (node.data / re.search(r"move (/\S+) aside", node.log)[1]).rename(node.data / "kept")
+            start_and_unseal(cluster, node)
+            for number in range(30):
+                cluster.root(cluster.leader(), "PUT", SECRET, {"state": number})
+            assert "does not descend" in node.request("PUT", path, newer, cluster.token).errors
+            assert "on hold" not in cluster.root(node, "PUT", path, older).headers["X-Strongroom-Warning"]
+            assert "on hold" in cluster.root(node, "PUT", f"{path}?exact=true", newer).headers["X-Strongroom-Warning"]
+            assert cluster.root(node, "GET", SECRET).data == {"state": "lost"}
+
+
 @pytest.mark.parametrize("kept", ["database", "copy"])
 def test_runbook_keeps_either_state_after_a_restore_under_running_nodes(tmp_path, account, kept):
     with running_database_cluster(tmp_path, account.url) as cluster:
