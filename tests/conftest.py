@@ -23,6 +23,7 @@ from support.pytest_plugins import (
     loopback_only,
     parts,
     request_observer,
+    restore_declarations,
     skips,
     stages,
     teardown_timeout,
@@ -95,6 +96,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(teardown_timeout)
     config.pluginmanager.register(request_observer)
     config.pluginmanager.register(key_ownership)
+    config.pluginmanager.register(restore_declarations)
     config.pluginmanager.register(examples)
     config.pluginmanager.register(loopback_only)
     config.pluginmanager.register(CredentialChecks())
