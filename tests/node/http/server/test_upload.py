@@ -59,6 +59,17 @@ async def test_upload_may_exceed_the_request_size_limit():
         assert (await client.get("/v1/sys/health")).status == 200
 
 
+@pytest.mark.parametrize("media_type", ["application/octet-stream", "application/x-www-form-urlencoded"])
+async def test_fields_of_an_upload_are_its_query_whatever_its_media_type(media_type):
+    async def handle(request):
+        return Response(data=await request.unread.decode(is_authenticated=True) if request.unread else request.data)
+
+    async with edge(FakeCore(handle)) as node:
+        client = await node.connect()
+        client.send(build_head(3, f"Content-Type: {media_type}", path=f"{PATH}?exact=true") + b"a=b")
+        assert (await client.reply()).data == {"exact": "true"}
+
+
 async def test_chunked_upload_is_streamed():
     reader = UploadReader()
     async with edge(reader.core, request_bytes_max=1000) as node:
