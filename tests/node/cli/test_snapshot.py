@@ -19,7 +19,10 @@ from strongroom_cluster.archive.layout import ArchiveOrigin, ChecksumAuthenticat
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.membership import Members
 from strongroom_node.cli.backups.archive import CorruptArchive, read_archive
+from strongroom_node.cli.formats import restore as restore_format
 from strongroom_node.cli.progress import CountingReader, format_bytes
+from strongroom_node.restore.report import HEADINGS, INTRODUCTION, iter_lines
+from strongroom_node.sdk.response import build_warning_response
 from strongroom_storage.backends.inmem import InmemBackend
 
 SNAPSHOT = ("operator", "raft", "snapshot")
@@ -235,6 +238,90 @@ def test_restore_prints_the_warning_of_the_server(strongroom, vault: FakeVault, 
     path.write_bytes(ARCHIVE)
     vault.add_response("PUT", "sys/storage/raft/snapshot", status=204, **{"X-Strongroom-Warning": "It is on hold."})
     assert "* It is on hold." in strongroom(*SNAPSHOT, "restore", str(path)).err
+
+
+PREVIEW = "sys/storage/raft/snapshot-preview"
+PATHS = {"still_deleted": ["auth/userpass/users/zoë\x1b[2J"], "kept": [f"kv{number:02}/" for number in range(12)]}
+TABLE_START = (
+    "Still deleted, which only -exact undoes:   auth/userpass/users/zoë\\x1b[2J\n"
+    "Younger than the snapshot, and kept:       kv00/"
+)
+
+
+@pytest.fixture
+def snapshot_file(tmp_path: Path) -> str:
+    (tmp_path / "a.snap").write_bytes(ARCHIVE)
+    return str(tmp_path / "a.snap")
+
+
+def test_cli_has_the_texts_of_the_servers_report() -> None:
+    assert (restore_format.INTRODUCTION, restore_format.HEADINGS) == (INTRODUCTION, HEADINGS)
+
+
+@pytest.mark.parametrize(
+    ("status", "body", "last_path"),
+    [
+        (200, {"data": PATHS}, f"\n{' ' * 43}kv11/\n"),
+        (403, {"errors": ["permission denied"]}, "kv09/, 2 more in sys/storage/raft/snapshot-report\n"),
+        (200, b"<html>", "kv09/, 2 more in sys/storage/raft/snapshot-report\n"),
+    ],
+)
+def test_restore_prints_the_introduction_and_then_the_whole_report_or_its_summary(
+    strongroom, vault: FakeVault, snapshot_file: str, status: int, body: object, last_path: str
+) -> None:
+    warning = "\n".join([INTRODUCTION, *iter_lines(PATHS, is_summary=True), "It is on hold."])
+    vault.add_response("PUT", "sys/storage/raft/snapshot", status=204, **build_warning_response(warning).headers)
+    vault.add_response("GET", "sys/storage/raft/snapshot-report", body, status=status)
+    outcome = strongroom(*SNAPSHOT, "restore", snapshot_file)
+    introduction, table, result, warnings, _ = outcome.err.split("\n\n")
+    assert (outcome.code, outcome.out, introduction.replace("\n", " ")) == (0, "", INTRODUCTION)
+    assert table.startswith(TABLE_START)
+    assert f"{table}\n".endswith(last_path)
+    assert result.startswith("Success! ")
+    assert warnings == "  * It is on hold."
+    assert "are gone" not in outcome.err
+
+
+def test_dry_run_prints_the_report_and_requests_no_restore(strongroom, vault: FakeVault, snapshot_file: str) -> None:
+    report = {**PATHS, "keeps_credentials": True, "starts_on_hold": False}
+    vault.add_response("PUT", PREVIEW, {"data": report, "warnings": ["Your token keeps its policies."]})
+    outcome = strongroom(*SNAPSHOT, "restore", "-dry-run", snapshot_file)
+    introduction, table, result = outcome.out.split("\n\n")
+    assert (outcome.code, introduction.replace("\n", " ")) == (0, INTRODUCTION)
+    assert (table.startswith(TABLE_START), table.endswith(" kv11/")) == (True, True)
+    assert result.startswith("Nothing was changed.")
+    assert "* Your token keeps its policies." in outcome.err
+    printed_report = json.loads(strongroom(*SNAPSHOT, "restore", "-dry-run", "-format=json", snapshot_file).out)
+    assert printed_report == {**report, "warnings": ["Your token keeps its policies."]}
+    assert (vault.paths(), vault.requests[0].body) == ([f"PUT {PREVIEW}"] * 2, ARCHIVE)
+
+
+def test_exact_dry_run_warns_of_revived_credentials_and_the_hold(
+    strongroom, vault: FakeVault, snapshot_file: str
+) -> None:
+    vault.add_response("PUT", PREVIEW, {"data": {"keeps_credentials": False, "starts_on_hold": True}})
+    outcome = strongroom(*SNAPSHOT, "restore", "-dry-run", "-exact", "-force", snapshot_file)
+    assert outcome.out.startswith("The credentials would be the snapshot's")
+    assert "would start on hold" in outcome.out
+    assert sorted(vault.requests[0].path.partition("?")[2].split("&")) == ["exact=true", "force=true"]
+
+
+@pytest.mark.parametrize(
+    ("upload_error", "status", "error", "message"),
+    [
+        ("failed to decode JSON input", 404, "unsupported path", "the server has no dry run, and nothing was restored"),
+        ("namespace not found", 404, "namespace not found", "* namespace not found"),
+        ("this cluster does not descend from it", 400, "no snapshot provided", "does not descend"),
+    ],
+)
+def test_failed_dry_run_names_its_cause_and_requests_no_restore(
+    strongroom, vault: FakeVault, snapshot_file: str, upload_error: str, status: int, error: str, message: str
+) -> None:
+    vault.add_response("PUT", PREVIEW, {"errors": [upload_error]}, status=400)
+    vault.add_response("PUT", PREVIEW, {"errors": [error]}, status=status)
+    outcome = strongroom(*SNAPSHOT, "restore", "-dry-run", snapshot_file)
+    assert (outcome.code, outcome.out, message in outcome.err) == (2, "", True)
+    assert set(vault.paths()) == {f"PUT {PREVIEW}"}
 
 
 def test_error_response_during_the_upload_is_reported(strongroom, tmp_path: Path) -> None:

@@ -1,12 +1,13 @@
 """`operator raft snapshot save`, `restore` and `inspect`."""
 
 import contextlib
+import json
 import os
 from http.client import HTTPResponse
 from typing import Any, Final
 
 from strongroom_client.common.files import sync_directory
-from strongroom_client.errors import ClientError, ResponseInvalid
+from strongroom_client.errors import UNKNOWN_NAMESPACE, APIError, ClientError, ResponseInvalid
 from strongroom_client.request import WARNING_HEADER
 from strongroom_client.sync_client import DryRun, iter_chunks
 from strongroom_node.cli.backups.archive import CorruptArchive, SnapshotArchive, read_archive, read_meta
@@ -16,11 +17,14 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.restore import INTRODUCTION, describe_paths, parse_warning
 from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.progress import ProgressLine, format_bytes, track_upload
 
 SNAPSHOT_PATH: Final = "sys/storage/raft/snapshot"
+PREVIEW_PATH: Final = f"{SNAPSHOT_PATH}-preview"
+REPORT_PATH: Final = f"{SNAPSHOT_PATH}-report"
 CHUNK_BYTES: Final = 256 * 1024
 TRANSFER_TIMEOUT_SECONDS: Final = 3600.0
 """How long the server may take to check a snapshot, restore it, and send it to the other nodes."""
@@ -30,8 +34,20 @@ DIFFERENT_UNSEAL_KEYS_NOTICE: Final = (
     'snapshot\'s keys. On each node, run: "{program} operator unseal"'
 )
 RESTORED_TOKENS_NOTICE: Final = (
-    'Tokens that were created after the snapshot are gone. If yours no longer works, run "{program} login" or, with '
-    'the snapshot\'s keys, "{program} operator generate-root -init"'
+    'Tokens that were created after the snapshot are gone. If yours no longer works, run "{program} login". If you '
+    'cannot log in, add "generate-root" to enable_unauthenticated_access on the active node, reload it, and run '
+    '"{program} operator generate-root -init", which needs the snapshot\'s keys.'
+)
+"""Only for a restore that has not kept the credentials."""
+
+_EXACT_PREVIEW_NOTICE: Final = (
+    "The credentials would be the snapshot's: what was revoked since would work again, and the later tokens, users, "
+    "keys, mounts and policies would be gone."
+)
+_HOLD_PREVIEW_NOTICE: Final = "This cluster does not descend from the snapshot, so it would start on hold."
+_NO_PREVIEW_MESSAGE: Final = (
+    "Error previewing the restore: the server has no dry run, and nothing was restored. "
+    "-dry-run needs a release after 0.10.0 on the active node."
 )
 _META_LABELS: Final = {"created": "taken at", "cluster_name": "from cluster", "index": "at index"}
 
@@ -110,34 +126,98 @@ def _verify_snapshot_file(path: str, progress: ProgressLine, counter: KeyCounter
         )
 
 
-def _restore_snapshot(context: Context) -> int:
+def _upload_snapshot(
+    context: Context, api_path: str, query_flags: tuple[str, ...], activity: str
+) -> tuple[HTTPResponse, str]:
+    """Send the file with the flags that are set. Return the open response, and words that identify the snapshot."""
     path = _require_path(context, "Snapshot file name is required")
-    suffix = "snapshot-force" if context.flags.get_bool("force") else "snapshot"
-    query = {"exact": "true"} if context.flags.get_bool("exact") else None
+    query = {name: "true" for name in query_flags if context.flags.get_bool(name)}
     try:
         with open(path, "rb") as file, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
             meta = read_meta(file)
             file.seek(0)
-            upload: Any = track_upload(file, progress, "The cluster is restoring the snapshot")
+            upload: Any = track_upload(file, progress, activity)
             client = context.create_client()
-            response = client.open(
-                "PUT", f"sys/storage/raft/{suffix}", upload, query, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
-            )
-            response.close()
-    except DryRun:
-        raise
+            response = client.open("PUT", api_path, upload, query or None, timeout_seconds=TRANSFER_TIMEOUT_SECONDS)
     except OSError as error:
         raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
+    return response, "".join(f" {label} {meta[name]}" for name, label in _META_LABELS.items() if meta.get(name))
+
+
+def _restore_snapshot(context: Context) -> int:
+    if context.flags.get_bool("dry-run"):
+        return _preview_restore(context)
+    api_path = f"{SNAPSHOT_PATH}-force" if context.flags.get_bool("force") else SNAPSHOT_PATH
+    try:
+        response, details = _upload_snapshot(context, api_path, ("exact",), "The cluster is restoring the snapshot")
+        response.close()
+    except DryRun:
+        raise
     except ClientError as error:
         raise CommandFailed(f"Error installing the snapshot: {error}") from error
-    details = "".join(f" {label} {meta[name]}" for name, label in _META_LABELS.items() if meta.get(name))
-    context.streams.print_stderr(f"Success! The snapshot{details} has replaced all data in storage.")
+    print_note = context.streams.print_stderr
+    summary, warnings = parse_warning(response.headers.get(WARNING_HEADER, ""))
+    if summary is None:
+        print_note(f"Success! The snapshot{details} has replaced all data in storage.")
+        print_note(wrap_text(RESTORED_TOKENS_NOTICE.format(program=context.program), 0))
+    else:
+        print_note(wrap_text(INTRODUCTION, 0) + "\n")
+        if summary:
+            print_note("\n".join(_read_report(context) or summary) + "\n")
+        print_note(f"Success! The snapshot{details} is restored.")
     if context.flags.get_bool("force"):
-        context.streams.print_stderr(wrap_text(DIFFERENT_UNSEAL_KEYS_NOTICE.format(program=context.program), 0))
-    context.streams.print_stderr(wrap_text(RESTORED_TOKENS_NOTICE.format(program=context.program), 0))
-    if warning := response.headers.get(WARNING_HEADER):
-        print_warnings(context, [warning])
+        print_note(wrap_text(DIFFERENT_UNSEAL_KEYS_NOTICE.format(program=context.program), 0))
+    print_warnings(context, warnings)
     return OK
+
+
+def _read_report(context: Context) -> list[str]:
+    """Return the lines of the whole report, or none if the token may not read it or the restore has sealed the node."""
+    with contextlib.suppress(ClientError), context.create_client().open("GET", REPORT_PATH) as response:
+        return list(describe_paths(_read_envelope(response)["data"]))
+    return []
+
+
+def _read_envelope(response: HTTPResponse) -> dict[str, Any]:
+    with contextlib.suppress(ValueError):
+        envelope = json.loads(b"".join(iter_chunks(lambda: response.read(CHUNK_BYTES))))
+        if isinstance(envelope, dict) and isinstance(envelope.get("data"), dict):
+            return envelope
+    raise ResponseInvalid("the response has no report")
+
+
+def _preview_restore(context: Context) -> int:
+    try:
+        response, details = _upload_snapshot(context, PREVIEW_PATH, ("force", "exact"), "The dry run is in progress")
+        with response:
+            envelope = _read_envelope(response)
+    except DryRun:
+        raise
+    except ClientError as error:
+        message = _NO_PREVIEW_MESSAGE if _is_preview_missing(context) else f"Error previewing the restore: {error}"
+        raise CommandFailed(message) from error
+    report = envelope["data"]
+    warnings = envelope.get("warnings") or []
+    if context.format != "table":
+        return print_value(context, {**report, "warnings": warnings})
+    paragraphs = (
+        wrap_text(INTRODUCTION if report.get("keeps_credentials") else _EXACT_PREVIEW_NOTICE, 0),
+        _HOLD_PREVIEW_NOTICE if report.get("starts_on_hold") else "",
+        "\n".join(describe_paths(report)),
+        f"Nothing was changed. To restore the snapshot{details}, omit -dry-run.",
+    )
+    context.streams.print_line("\n\n".join(filter(None, paragraphs)))
+    print_warnings(context, warnings)
+    return OK
+
+
+def _is_preview_missing(context: Context) -> bool:
+    """Query the path without a body, because a server that lacks it rejects an upload as invalid or oversized JSON."""
+    try:
+        context.create_client().open("PUT", PREVIEW_PATH).close()
+    except ClientError as error:
+        return isinstance(error, APIError) and error.status == 404 and UNKNOWN_NAMESPACE not in error.errors
+    return False
 
 
 def _inspect_snapshot(context: Context) -> int:
@@ -222,16 +302,21 @@ To schedule backups, see "operator backup".""",
 )
 RESTORE: Final = Command(
     "[options] FILE",
-    """Restores a snapshot, which replaces all data in storage. Revoked credentials, deleted people,
-changed passwords and locks stay so. Another cluster's snapshot starts on hold.
+    """Brings back a snapshot's secrets, policies, roles, groups and mounts, and does not touch
+credentials: what was revoked stays revoked, and later tokens, users, keys, mounts and policies
+stay. The report names what returns with the snapshot's credentials. A snapshot that the cluster
+does not descend from needs -exact, and another cluster's -force. Both start on hold.
 
+    $ vault operator raft snapshot restore -dry-run backup.snap
     $ vault operator raft snapshot restore backup.snap""",
     _restore_snapshot,
     flags=(
         FORMAT,
+        Flag("dry-run", "Print the report of the restore, and change nothing.", kind="bool"),
         Flag(
             "exact",
-            "Also undo the revocations, deletions of people, password changes and locks since the snapshot.",
+            "Take the credentials from the snapshot too. That revives what was revoked since, and removes the later "
+            "tokens, users, keys, mounts and policies.",
             kind="bool",
         ),
         Flag(
