@@ -13,7 +13,7 @@ from support.harness.polling import wait_until
 from support.servers.buckets.azurite import running_azurite
 from support.servers.buckets.seaweedfs import running_s3
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
-from support.takeover.recovery import SECRET, create_rig, run_cli
+from support.takeover.recovery import SECRET, create_rig, get_secret, put_secret, run_cli
 
 from strongroom_node.backup.log_archive.names import SEGMENTS
 from strongroom_node.backup.object_stores import s3 as s3_access
@@ -40,14 +40,14 @@ def address(request, monkeypatch):
 
 async def test_cluster_is_recovered_from_a_bucket(rig, address):
     async with rig.run_source(address=address) as old:
-        index = await old.put("a", SECRET)
-        await old.put("a", "later")
+        index = await put_secret(old, SECRET)
+        await put_secret(old, "later")
         await old.archive()
     code, _, err = await rig.command(source=address.replace("://", "://missing-"))
     assert (code, err.startswith("Error recovering: ")) == (1, True), err
     await rig.recover(f"-to-index={index}", source=address)
     async with rig.run_recovered(old) as new:
-        assert await new.get("a") == SECRET
+        assert await get_secret(new) == SECRET
 
 
 async def test_locked_objects_are_recovered_with_a_profile_after_they_were_hidden(rig, monkeypatch, tmp_path):

@@ -4,6 +4,7 @@ A takeover creates a cluster from a Vault or OpenBao backup. Until that cluster 
 that it does not modify external systems.
 """
 
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 import structlog
@@ -36,6 +37,9 @@ _SECTIONS_WITH_PATHS: Final = (
     "unrevoked_leases",
 )
 
+_RENAME_ARROW: Final = " -> "
+"""Separates the former and the new path in an entry of a recovery's `credentials`."""
+
 
 async def read_takeover(engine: SystemEngine, request: Request) -> Response:
     """Return the state and the report, except the paths that the caller's policies deny.
@@ -66,8 +70,14 @@ async def hide_denied_paths(engine: SystemEngine, request: Request, report: dict
     if (await engine.components.authorizers.load(request)).is_root:
         return []
     sections = {name: report[name] for name in _SECTIONS_WITH_PATHS if name in report}
-    paths = (path for entries in sections.values() for entry in entries for path in list_named_paths(entry["path"]))
+    credentials = report.get("credentials") or {}
+    paths = chain(
+        (path for entries in sections.values() for entry in entries for path in list_named_paths(entry["path"])),
+        (path for entries in credentials.values() for entry in entries for path in entry.split(_RENAME_ARROW)),
+    )
     denied = await find_denied_paths(engine.components.descendants, request, paths)
+    for name, entries in credentials.items():
+        credentials[name] = [entry for entry in entries if denied.isdisjoint(entry.split(_RENAME_ARROW))]
     for name, entries in sections.items():
         report[name] = [entry for entry in entries if denied.isdisjoint(list_named_paths(entry["path"]))]
     return [f"{len(denied)} path(s) are not shown, because the token's policies deny them"] if denied else []

@@ -10,7 +10,15 @@ import pytest
 from support.harness.clusters.log_archive import use_object_store
 from support.harness.clusters.next_release import NEXT_FORMAT, simulate_next_format
 from support.samples.seal_sets import create_static_seals, format_static_seals
-from support.takeover.recovery import SECRET, format_seal, format_time, list_objects, open_shared_store
+from support.takeover.recovery import (
+    SECRET,
+    format_seal,
+    format_time,
+    get_secret,
+    list_objects,
+    open_shared_store,
+    put_secret,
+)
 
 from strongroom_node.backup.continuity import Consumer, Continuity
 from strongroom_node.cli.progress import ProgressLine
@@ -103,25 +111,25 @@ async def test_time_and_index_select_the_state_between_two_writes(rig):
     async with rig.run_source() as old:
         indexes = []
         for value in "123":
-            indexes.append(await old.put("a", value))
+            indexes.append(await put_secret(old, value))
             await old.archive()
     assert "no snapshot that precedes the target" in (await rig.command("-to-time=2001-01-01T00:00:00Z"))[2]
     for flag, expected in (
         (f"-to-index={indexes[0]}", "1"),
-        (f"-to-time={format_time(old.times[indexes[2]] - 0.5)}", "2"),
+        (f"-to-time={format_time(old.times[indexes[1]] + 0.5)}", "2"),
     ):
         report = await rig.recover(flag)
         assert (report["later"]["exact"], report["later"]["index"] >= indexes[2]) == (True, True)
         async with rig.run_recovered(old) as new:
-            assert await new.get("a") == expected
+            assert await get_secret(new) == expected
             assert new.store.applied_index > indexes[2]
 
 
 async def test_shamir_backup_needs_the_current_unseal_keys_even_for_a_time_before_a_rekey(rig):
     async with rig.run_source(is_shamir=True) as old:
-        index = await old.put("a", SECRET)
+        index = await put_secret(old, SECRET)
         await old.rekey()
-        await old.put("a", "later")
+        await put_secret(old, "later")
         await old.archive()
     for keys, message in (((), "requires 1 unseal keys"), (("ab" * 32,), "these are not its unseal keys")):
         code, _, err = await rig.command("-yes", seal="", keys=keys)
@@ -129,7 +137,7 @@ async def test_shamir_backup_needs_the_current_unseal_keys_even_for_a_time_befor
     code, out, err = await rig.command("-yes", f"-to-index={index}", seal="", keys=[old.share])
     assert (code, "Unseal it with 1 of its unseal keys" in out) == (0, True), err
     async with rig.run_recovered(old, share=old.share) as new:
-        assert await new.get("a") == SECRET
+        assert await get_secret(new) == SECRET
 
 
 async def test_recovery_keys_replace_a_lost_seal_only_if_they_were_created_for_that(rig):

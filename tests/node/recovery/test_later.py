@@ -1,4 +1,4 @@
-"""After a recovery to an earlier time, later revocations hold from the first start, and later changes are listed."""
+"""After a recovery to an earlier time, credentials are as they were last, and later changes are listed."""
 
 from functools import partial
 
@@ -14,9 +14,13 @@ from strongroom_node.sdk.errors import PermissionDenied
 
 pytestmark = pytest.mark.integration
 
+ONLY_REVOCATIONS = "-only-revocations"
+in_both_modes = pytest.mark.parametrize("flags", [(), (ONLY_REVOCATIONS,)], ids=["credentials", "revocations"])
 
+
+@in_both_modes
 @pytest.mark.parametrize("prefix", ["", "team/"])
-async def test_token_and_certificate_revoked_later_never_work_on_hold(rig, prefix):
+async def test_token_and_certificate_revoked_later_never_work_on_hold(rig, prefix, flags):
     async with rig.run_source() as old:
         await create_namespaces(old, "team")
         write = partial(old.request, "update")
@@ -32,7 +36,7 @@ async def test_token_and_certificate_revoked_later_never_work_on_hold(rig, prefi
         await write(prefix + "pki/revoke", serial_number=serial)
         await old.request("delete", prefix + "sys/mounts/pki")  # the mistake, which also deletes the revocation
         await old.archive()
-    report = await rig.recover(f"-to-index={index}")
+    report = await rig.recover(f"-to-index={index}", *flags)
     assert report["revoked"] == {"tokens": 2, "certificates": 1, "later_leases": 0}
     assert {"path": prefix + "sys/mounts/pki", "operation": "deleted"} in report["later_changes"]
     async with rig.run_recovered(old) as new:
@@ -45,7 +49,8 @@ async def test_token_and_certificate_revoked_later_never_work_on_hold(rig, prefi
         assert await new.request("read", prefix + "sys/mounts", token=valid)
 
 
-async def test_certificate_revoked_after_an_undo_stays_revoked_in_the_trash(rig):
+@in_both_modes
+async def test_certificate_revoked_after_an_undo_stays_revoked(rig, flags):
     async with rig.run_source() as old:
         await old.request("update", "sys/mounts/pki", type="pki")
         await old.request("update", "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="24h")
@@ -56,13 +61,33 @@ async def test_certificate_revoked_after_an_undo_stays_revoked_in_the_trash(rig)
         await old.request("update", "sys/trash/mounts/pki")
         await old.request("update", "pki/revoke", serial_number=serial)
         await old.archive()
-    await rig.recover(f"-to-index={index}")
+    await rig.recover(f"-to-index={index}", *flags)
     async with rig.run_recovered(old) as new:
-        await new.request("update", "sys/trash/mounts/pki")
+        if flags:  # otherwise the mount has stayed
+            await new.request("update", "sys/trash/mounts/pki")
         assert (await new.request("read", f"pki/cert/{serial}")).data["revocation_time"]
 
 
-async def test_later_lease_is_revoked_at_activation_and_one_without_a_mount_is_listed(rig):
+async def test_later_token_mount_and_lease_stay_until_they_are_revoked(rig):
+    async with rig.run_source() as old:
+        accounts = Accounts().install(old.node)
+        index = await old.put("a")
+        await old.request("update", "sys/mounts/newer", type="accounts")
+        token = await create_token(old, "")
+        lease_id = (await old.request("read", "newer/creds", token=token)).secret.lease_id
+        await old.archive()
+    report = await rig.recover(f"-to-index={index}")
+    assert (report["revoked"]["later_leases"], report["unrevoked_leases"]) == (0, [])
+    assert "newer/" in report["credentials"]["kept"]
+    async with rig.run_recovered(old, before_start=accounts.install) as new:
+        await new.request("update", "sys/takeover/activate")
+        assert (await new.request("update", "sys/leases/lookup", lease_id=lease_id)).data["ttl"] > 0
+        assert accounts.existing == {lease_id}
+        await new.request("update", "auth/token/revoke-self", token=token)
+        await wait_until(lambda: not accounts.existing)
+
+
+async def test_only_revocations_revokes_a_later_lease_at_activation_and_lists_one_without_a_mount(rig):
     async with rig.run_source() as old:
         accounts = Accounts().install(old.node)
         await old.request("update", "sys/mounts/accounts", type="accounts")
@@ -73,7 +98,7 @@ async def test_later_lease_is_revoked_at_activation_and_one_without_a_mount_is_l
             (await old.request("read", f"{path}/creds")).secret.lease_id for path in ("accounts", "newer")
         ]
         await old.archive()
-    report = await rig.recover(f"-to-index={index}")
+    report = await rig.recover(f"-to-index={index}", ONLY_REVOCATIONS)
     assert (report["revoked"]["later_leases"], [lease["path"] for lease in report["unrevoked_leases"]]) == (
         1,
         [stranded],
@@ -125,16 +150,19 @@ async def test_only_revocations_undoes_a_deletion_and_a_rotation_but_revives_no_
         index = await old.put("a")
         await old.request("delete", "auth/userpass/users/ann")
         await write("transit/keys/k/rotate")
+        await write("transit/keys/created")
         await write("auth/token/revoke-self", token=token)
         await old.archive()
-    report = await rig.recover(f"-to-index={index}", "-only-revocations")
-    assert report["missing_keys"] == [{"path": "transit/keys/k", "versions": "2"}]
+    _, out, _ = await rig.command(f"-to-index={index}", ONLY_REVOCATIONS)
+    assert "\nRevoked:   1 token and 0 certificates again; 0 later leases at activation\n\n" in out
+    assert "\n  transit/keys/created (versions: all)\n  transit/keys/k (versions: 2)\n" in out
+    assert (await rig.recover(f"-to-index={index}", ONLY_REVOCATIONS))["credentials"] is None
     async with rig.run_recovered(old) as new:
         assert await new.request("update", "auth/userpass/login/ann", password=SECRET)
         assert await new.expect_error("read", "auth/token/lookup-self", token=token)
 
 
-async def test_later_rotations_are_kept_and_the_report_names_missing_keys_unless_a_policy_denies_them(rig):
+async def test_later_keys_and_rotations_are_kept_and_reported_unless_a_policy_denies_them(rig):
     async with rig.run_source() as old:
         write = partial(old.request, "update")
         for path, kind in (("transit", "transit"), ("aws", "aws"), ("aws2", "aws"), ("kv", "kv-v2")):
@@ -144,6 +172,7 @@ async def test_later_rotations_are_kept_and_the_report_names_missing_keys_unless
         for path in ("aws", "aws2"):
             await write(f"{path}/config/root", access_key="AKIA1", secret_key=SECRET)
         rules = 'path "*" { capabilities = ["read"] }\npath "kv/*" { capabilities = ["deny"] }'
+        rules += '\npath "transit/keys/created" { capabilities = ["deny"] }'
         reader = await create_token(old, "", rules)
         await store_static_role(old, "first")
         index = await old.put("a")
@@ -156,20 +185,22 @@ async def test_later_rotations_are_kept_and_the_report_names_missing_keys_unless
         await write("kv/data/board", data={"a": SECRET})
         await old.archive()
     code, out, _ = await rig.command(f"-to-index={index}")
-    assert (code, "\n  transit/keys/created (versions: all)\n" in out, "\n  kv/board (written)\n" in out) == (
-        2,
-        True,
-        True,
-    )
+    assert (code, "\n  kv/board (written)\n" in out, "at activation" in out) == (2, True, False)
+    assert "\nCreated later, and kept (1):\n  transit/keys/created\n" in out
     report = await rig.recover(f"-to-index={index}")
-    assert report["rotated_credentials"] == [{"path": "aws/static-roles/replaced"}]
-    assert report["missing_keys"] == [{"path": "transit/keys/created", "versions": "all"}]
+    assert (report["rotated_credentials"], report["missing_keys"]) == ([], [])
+    assert {"aws/config/root", "aws/static-roles/replaced"} <= set(report["credentials"]["changed"])
     async with rig.run_recovered(old) as new:
         assert (await new.request("read", "aws/config/root")).data["access_key"] == "AKIA2"
         assert (await new.request("read", "transit/keys/rotated")).data["latest_version"] == 3
-        assert (await new.request("read", "sys/takeover")).data["later_changes"] == report["later_changes"]
-        changes = (await new.request("read", "sys/takeover", token=reader)).data["later_changes"]
-        assert changes == [change for change in report["later_changes"] if not change["path"].startswith("kv/")]
+        assert await new.request("read", "transit/keys/created")
+        stored = (await new.request("read", "sys/takeover")).data
+        assert (stored["credentials"], stored["later_changes"]) == (report["credentials"], report["later_changes"])
+        visible = (await new.request("read", "sys/takeover", token=reader)).data
+        assert visible["credentials"] == {**report["credentials"], "kept": []}
+        assert visible["later_changes"] == [
+            change for change in report["later_changes"] if not change["path"].startswith(("kv/", "transit/keys/cr"))
+        ]
 
 
 @pytest.mark.parametrize("is_rekeyed", [False, True])
@@ -187,7 +218,8 @@ async def test_later_rekey_is_repeated_for_the_key_that_signs_batch_tokens(rig, 
         assert (new.core.components.tokens.lookup(batch) is None) == is_rekeyed
 
 
-async def test_issuer_that_was_revoked_later_cannot_issue(rig):
+@in_both_modes
+async def test_issuer_that_was_revoked_later_cannot_issue(rig, flags):
     async with rig.run_source() as old:
         write = partial(old.request, "update")
         await write("sys/mounts/pki", type="pki")
@@ -199,11 +231,11 @@ async def test_issuer_that_was_revoked_later_cannot_issue(rig):
         await write("pki/issuer/renamed", issuer_name="other", leaf_not_after_behavior="truncate")
         await old.request("delete", "sys/mounts/pki")
         await old.archive()
-    await rig.recover(f"-to-index={index}")
+    await rig.recover(f"-to-index={index}", *flags)
     async with rig.run_recovered(old) as new:
         assert (await new.request("read", "pki/issuer/leaked")).data["revoked"]
         assert await new.expect_error("update", "pki/issuer/leaked/issue/r", common_name="a")
-        assert await new.request("update", "pki/issuer/renamed/issue/r", common_name="a")
+        assert await new.request("update", f"pki/issuer/{'renamed' if flags else 'other'}/issue/r", common_name="a")
 
 
 async def finish_deletion(tree, namespace_id):
@@ -211,8 +243,15 @@ async def finish_deletion(tree, namespace_id):
         await advance_deletion(tree, tree.open(namespace_id), record)
 
 
-@pytest.mark.parametrize("deleted", ["sys/namespaces/team", "team/identity/entity/name/ann"])
-async def test_later_offboarding_is_repeated_although_its_subject_was_deleted_afterwards(rig, deleted):
+@pytest.mark.parametrize(
+    ("deleted", "flags"),
+    [
+        ("sys/namespaces/team", ()),
+        ("sys/namespaces/team", (ONLY_REVOCATIONS,)),
+        ("team/identity/entity/name/ann", (ONLY_REVOCATIONS,)),  # otherwise the entity stays deleted
+    ],
+)
+async def test_later_offboarding_is_repeated_although_its_subject_was_deleted_afterwards(rig, deleted, flags):
     async with rig.run_source() as old:
         await create_namespaces(old, "team")
         team_id = (await old.request("read", "sys/namespaces/team")).data["id"]
@@ -222,7 +261,7 @@ async def test_later_offboarding_is_repeated_although_its_subject_was_deleted_af
         await old.request("delete", deleted)
         await finish_deletion(old.core.namespaces, team_id)
         await old.archive()
-    await rig.recover(f"-to-index={index}")
+    await rig.recover(f"-to-index={index}", *flags)
     async with rig.run_recovered(old) as new:
         assert (await new.request("read", "team/identity/entity/name/ann")).data["disabled"]
 

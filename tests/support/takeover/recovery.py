@@ -39,6 +39,19 @@ async def replace_recovery_keys(node):
     return node.share
 
 
+async def put_secret(node, value):
+    """Write a secret, and return its log index. `node.put` writes to a cubbyhole, which stays with its token."""
+    if node.core.components.mounts.get("secret/") is None:
+        await node.request("update", "sys/mounts/secret", type="kv")
+    node.clock.advance(1)
+    await node.request("update", "secret/a", value=value)
+    return await node.put("marker")
+
+
+async def get_secret(node):
+    return json.loads(bytes((await node.request("read", "secret/a")).data["value"]))
+
+
 def list_objects(directory, suffix=""):
     return sorted((path for path in directory.rglob(f"*{suffix}") if path.is_file()), key=lambda path: path.name)
 

@@ -127,7 +127,8 @@ Recover the latest state:
 
     $ vault operator recover -config=server.hcl -from=s3://bucket/prefix -yes
 
-Recover an earlier state. Later revocations and decisions for safety stay, and all later changes are listed:
+Recover earlier data. As in a restore, credentials stay as they were last, and so do later mounts
+and policies. All later changes are listed:
 
     $ vault operator recover -config=server.hcl -from=/backup -to-time=2030-01-02T09:14:00Z -yes
 
@@ -152,8 +153,8 @@ Exit codes: 0 written or listed, 2 plan printed, 1 error. After 1 or 2, the stor
         Flag("list", "List the backups in -from, and recover nothing.", kind="bool"),
         Flag(
             "only-revocations",
-            "With -to-time or -to-index, also undo the later deletions of people and secret IDs, password changes, "
-            "rotations and locks.",
+            "With -to-time or -to-index, repeat only the later revocations and offboardings. Later tokens, users, "
+            "keys, mounts and policies are gone, and deleted users, destroyed secret IDs and former passwords return.",
             kind="bool",
         ),
         Flag(

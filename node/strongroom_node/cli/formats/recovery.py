@@ -12,7 +12,16 @@ _SECTIONS: Final = {
     "rotated_credentials": "Rotated later, so the recovered credential no longer works",
     "missing_keys": "Keys created later, without which their ciphertexts and signatures are lost",
     "unrevoked_leases": "Later leases whose mount is missing; delete their accounts in the external system",
-    "later_changes": "Later changes, which are undone except for the revocations and decisions that stay",
+}
+
+_CREDENTIAL_SECTIONS: Final = {
+    "returned_with_credentials": "Deleted later, and back with the credentials of the recovered time",
+    "returned_soft_deleted": "Deleted later, and back as soft-deleted",
+    "still_deleted": "Still deleted, unless you add -only-revocations",
+    "kept": "Created later, and kept",
+    "changed": "Changed later, and kept",
+    "renamed": "At another path",
+    "unchanged": "In their latest state, because of their plugin",
 }
 
 
@@ -54,17 +63,27 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
         return
     revoked = report["revoked"]
     yield f"Later:     known up to {later['time']}, index {later['index']:,}{'' if later['exact'] else ' (incomplete)'}"
-    yield (
-        f"Revoked:   {format_count(revoked['tokens'], 'token')} and "
-        f"{format_count(revoked['certificates'], 'certificate')} again; "
-        f"{format_count(revoked['later_leases'], 'later lease')} at activation"
-    )
+    counts_text = " and ".join(format_count(revoked[f"{noun}s"], noun) for noun in ("token", "certificate"))
+    if (credentials := report["credentials"]) is None:
+        yield f"Revoked:   {counts_text} again; {format_count(revoked['later_leases'], 'later lease')} at activation"
+        exceptions = "the revocations"
+    else:
+        yield f"Revoked:   {counts_text} again"
+        yield "Kept:      later tokens, leases, users, keys, mounts and policies, even an intruder's"
+        for name, title in _CREDENTIAL_SECTIONS.items():
+            yield from _describe_section(title, [{"path": path} for path in credentials[name]])
+        exceptions = "credentials and what is kept"
     for name, title in _SECTIONS.items():
-        if entries := report[name]:
-            yield from ("", f"{title} ({len(entries):,}):")
-        yield from map(_describe_entry, entries[:PATHS_PER_SECTION_MAX])
-        if len(entries) > PATHS_PER_SECTION_MAX:
-            yield f"  ... and {len(entries) - PATHS_PER_SECTION_MAX:,} more, which -format=json lists"
+        yield from _describe_section(title, report[name])
+    yield from _describe_section(f"Later changes, which are undone except for {exceptions}", report["later_changes"])
+
+
+def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str]:
+    if entries:
+        yield from ("", f"{title} ({len(entries):,}):")
+    yield from map(_describe_entry, entries[:PATHS_PER_SECTION_MAX])
+    if len(entries) > PATHS_PER_SECTION_MAX:
+        yield f"  ... and {len(entries) - PATHS_PER_SECTION_MAX:,} more, which -format=json lists"
 
 
 def _describe_entry(entry: dict[str, str]) -> str:
