@@ -18,7 +18,9 @@ from strongroom_node.expiration.key_scan import BACKGROUND_DELAY_FACTOR, count_k
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import OwnedLease
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.lease_index.keys import LEASE_ID_PREFIX
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.tokens.keys import TOKEN_PREFIX
 from strongroom_node.usage.census import INTERVAL_SECONDS, CensusGroup, CensusStore, classify_lease
 from strongroom_node.usage.counting import ProcessCounters, RequestCounter
 from strongroom_node.usage.last_activity import Actor, LastActivity
@@ -91,8 +93,8 @@ class NamespaceUsage:
 
         After each page of keys, sleep for the time that the page took, multiplied by `delay_factor`.
         """
-        leases = self._open_view("lease/id/")
-        tokens = self._open_view("token/")
+        leases = self._open_view(LEASE_ID_PREFIX)
+        tokens = self._open_view(TOKEN_PREFIX)
         async for lease_ids in iter_key_pages(leases, "", delay_factor):
             for lease_id in lease_ids:
                 if (lease := read_owned_lease(leases, tokens, lease_id, self._mounts.all())) is not None:

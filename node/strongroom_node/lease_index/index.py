@@ -24,6 +24,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.lease_index.entity_index import EntityIndex
+from strongroom_node.lease_index.keys import LEASE_PREFIX
 from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease, decode_lease, encode_lease, shorten_lease_id
 from strongroom_node.lease_index.time_slices import TimeSliceRateLimiter
 from strongroom_node.sdk.token import TokenEntry
@@ -115,7 +116,7 @@ class LeaseIndex:
 
     def __init__(self, scope: Scope, rate_limiter: TimeSliceRateLimiter | None = None) -> None:
         """Create the index without reading anything. `rate_limiter` is shared by all namespaces."""
-        self.view = scope.view("lease/")
+        self.view = scope.view(LEASE_PREFIX)
         self.entities = EntityIndex(self.view)
         self.rate_limiter = rate_limiter or TimeSliceRateLimiter()
         self._listener: Callable[[float], None] | None = None

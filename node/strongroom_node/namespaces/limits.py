@@ -8,17 +8,18 @@ import msgspec
 
 from strongroom_node.expiration.tasks import TASK_DUE_INDEX
 from strongroom_node.lease_index.index import parse_due_key
+from strongroom_node.lease_index.keys import LEASE_DUE_PREFIX, LEASE_ID_PREFIX, LEASE_PREFIX
 from strongroom_node.namespaces.store import NamespaceLimits
+from strongroom_node.tokens.keys import TOKEN_ACCESSOR_PREFIX, TOKEN_ID_PREFIX, TOKEN_PARENT_PREFIX
 from strongroom_storage.scope import CHANGE_MARKER_PREFIX
 
-_LEASE_PREFIX: Final = "lease/id/"
-_DUE_INDEX_PREFIXES: Final = ("lease/due/", f"lease/{TASK_DUE_INDEX}/")
+_DUE_INDEX_PREFIXES: Final = (LEASE_DUE_PREFIX, f"{LEASE_PREFIX}{TASK_DUE_INDEX}/")
 _MOUNT_PREFIXES: Final = ("core/mounts/", "core/auth/")
 
 _SERVER_RECORD_PREFIXES: Final = (CHANGE_MARKER_PREFIX, "counters/")
 """Records that the server writes on its own. They do not count as usage, and do not schedule periodic work."""
 
-_SIZE_EXEMPT_PREFIXES: Final = ("lease/", "token/id/", "token/accessor/", "token/parent/")
+_SIZE_EXEMPT_PREFIXES: Final = (LEASE_PREFIX, TOKEN_ID_PREFIX, TOKEN_ACCESSOR_PREFIX, TOKEN_PARENT_PREFIX)
 """The keys of tokens and leases, which count against `max_leases` instead of `max_bytes`.
 
 A tenant at its byte limit can therefore still log in and revoke.
@@ -74,7 +75,7 @@ def summarize_write(changes: Iterable[tuple[str, int, int]]) -> WriteSummary:
             size += max(new_size, 0) - max(old_size, 0) + (key_delta and key_delta * len(key.encode()))
             if key_delta and key.startswith(_MOUNT_PREFIXES):
                 mounts += key_delta
-        elif key.startswith(_LEASE_PREFIX):
+        elif key.startswith(LEASE_ID_PREFIX):
             leases += key_delta
         elif new_size >= 0 and key.startswith(_DUE_INDEX_PREFIXES):
             due = min(due, parse_due_key(key.split("/", 2)[2])[0])

@@ -14,6 +14,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.telemetry.metrics import MetricReading, choose_ttl_bucket
 from strongroom_node.telemetry.series import Labels
+from strongroom_node.tokens.keys import TOKEN_ID_PREFIX
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.scope import Scope
 
@@ -64,7 +65,7 @@ async def _count_tokens(scope: Scope, mounts: Mapping[str, Mount]) -> dict[str, 
 
 async def _iter_tokens(scope: Scope) -> AsyncIterator[TokenEntry]:
     """Yield the readable tokens. The reads bypass the cache, so that they do not evict the tokens in use."""
-    view = scope.view("token/id/")
+    view = scope.view(TOKEN_ID_PREFIX)
     async for keys in iter_key_pages(view, "", page_size=TOKEN_PAGE_SIZE):
         for key in keys:
             try:

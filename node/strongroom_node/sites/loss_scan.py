@@ -21,6 +21,7 @@ from strongroom_node.core.approvals.store import build_record_key, parse_index_k
 from strongroom_node.identity.keys import ENTITY_OFFBOARDED
 from strongroom_node.identity.offboarding import decode_offboarding
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
+from strongroom_node.lease_index.keys import LEASE_DUE_PREFIX, LEASE_ID_PREFIX
 from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.concurrency.loading import import_in_thread
@@ -35,6 +36,7 @@ from strongroom_node.sites.loss_report import (
     LostRevocations,
 )
 from strongroom_node.sites.object_names import APIPathResolver, split_namespace
+from strongroom_node.tokens.keys import TOKEN_ID_PREFIX, TOKEN_PARENT_PREFIX
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_uuid
@@ -190,22 +192,22 @@ class _RevocationCollector:
 
     def add(self, full_key: bytes, *, is_deleted: bool) -> None:
         namespace_id, key = split_namespace(full_key.decode())
-        if key.startswith("token/id/"):
+        if key.startswith(TOKEN_ID_PREFIX):
             if is_deleted or decode_entry(self._barrier.read(full_key) or b"").revoked:
-                self._revocations[namespace_id].tokens.append(key.removeprefix("token/id/"))
-        elif key.startswith("token/parent/") and is_deleted:
-            parent, _, child = key.removeprefix("token/parent/").partition("/")
-            stored = self._barrier.read(full_key.removesuffix(key.encode()) + b"token/id/" + child.encode())
+                self._revocations[namespace_id].tokens.append(key.removeprefix(TOKEN_ID_PREFIX))
+        elif key.startswith(TOKEN_PARENT_PREFIX) and is_deleted:
+            parent, _, child = key.removeprefix(TOKEN_PARENT_PREFIX).partition("/")
+            stored = self._barrier.read(full_key.removesuffix(key.encode()) + (TOKEN_ID_PREFIX + child).encode())
             if stored is not None and not decode_entry(stored).revoked:
                 self._tokens_revoked_without_children.add(parent)
-        elif key.startswith("lease/due/"):
-            due_at, lease_id = parse_due_key(key.removeprefix("lease/due/"))
+        elif key.startswith(LEASE_DUE_PREFIX):
+            due_at, lease_id = parse_due_key(key.removeprefix(LEASE_DUE_PREFIX))
             token = lease_id.rpartition("/")[2].partition(".")[0]
             self._token_expiry_times[token] = max(due_at, self._token_expiry_times.get(token, 0.0))
-        elif key.startswith("lease/id/"):
+        elif key.startswith(LEASE_ID_PREFIX):
             stored = self._barrier.read(full_key)
             if stored is None:
-                self._revocations[namespace_id].lease_ids.append(key.removeprefix("lease/id/"))
+                self._revocations[namespace_id].lease_ids.append(key.removeprefix(LEASE_ID_PREFIX))
             elif not (lease := decode_lease(stored)).is_token:
                 self._lease_ids.add(lease.id.encode())
                 self._revocations[namespace_id].leases.append(stored)

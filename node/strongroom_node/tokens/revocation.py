@@ -22,6 +22,7 @@ from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease
 from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import ids
+from strongroom_node.tokens.keys import TOKEN_PREFIX
 from strongroom_node.tokens.record import (
     KEEP_LEASES,
     ORPHAN_CHILDREN,
@@ -64,7 +65,7 @@ class TokenTree:
     def __init__(
         self, scope: Scope, index: LeaseIndex, now: Callable[[], float], find_token_tree: TokenTreeLookup
     ) -> None:
-        self._view = scope.view("token/")
+        self._view = scope.view(TOKEN_PREFIX)
         self._find_token_tree = find_token_tree
         self._index = index
         self._cubbyholes = scope.view("cubbyhole/")

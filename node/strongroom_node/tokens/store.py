@@ -23,6 +23,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import batch, ids, vault_tokens
+from strongroom_node.tokens.keys import TOKEN_PREFIX
 from strongroom_node.tokens.policies import RESPONSE_WRAPPING_POLICY
 from strongroom_node.tokens.record import (
     ANCESTORS_MAX,
@@ -78,7 +79,7 @@ class TokenStore:
         """The `namespace` field of the tokens issued here: the namespace's ID, or "" for root."""
         self._inline_entries: dict[str, TokenEntry] = {}
         self._index = index
-        self._view = scope.view("token/")
+        self._view = scope.view(TOKEN_PREFIX)
         self._entries = self._view.sub_view("id/")
         self._tree = TokenTree(scope, index, now, find_token_tree)
         self.tombstones = TombstoneStore(scope.view(""), self._token_namespace_id, {})

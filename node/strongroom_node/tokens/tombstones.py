@@ -20,6 +20,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.login_records import TOKEN_ROLE_FIELD
 from strongroom_node.sdk.names.validation import fold_case
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.keys import TOKEN_ID_PREFIX
 from strongroom_node.tokens.record import ANCESTORS_MAX, SHADOW, decode_entry
 from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction
@@ -91,7 +92,7 @@ class TombstoneStore:
             entry = parent
 
     def _find_stored_token(self, key: str) -> TokenEntry | None:
-        entries = (view.get_cached("token/id/" + key, decode_entry) for view in self._views.values())
+        entries = (view.get_cached(TOKEN_ID_PREFIX + key, decode_entry) for view in self._views.values())
         return next((entry for entry in entries if entry is not None and entry.type != SHADOW), None)
 
     def add_exemptions(self, tx: Transaction, draft: TokenEntry) -> dict[str, object]:

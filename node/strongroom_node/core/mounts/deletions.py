@@ -17,11 +17,13 @@ from strongroom_node.identity.imported_lockouts import ImportedLockouts
 from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.lease_index.keys import LEASE_ID_PREFIX
 from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.sdk.internal.login_records import RecordKind
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.keys import TOKEN_ID_PREFIX
 from strongroom_node.tokens.record import decode_entry
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.tombstones import ENTITY_FIELD, PREFIX, TokenSelector
@@ -133,7 +135,7 @@ class DeletionService:
         return None if is_complete else self._tokens.now()
 
     async def _remove_mount_tokens(self, mount_path: str) -> None:
-        prefix = "lease/id/" + mount_path
+        prefix = LEASE_ID_PREFIX + mount_path
         count = 0
         async for names in iter_key_pages(self._tombstones.view, prefix, FOREGROUND_DELAY_FACTOR):
             entries = [entry for name in names if (entry := self._read_invalidated_token(prefix + name)) is not None]
@@ -149,6 +151,6 @@ class DeletionService:
         with suppress(*DECODE_ERRORS):
             lease = decode_lease(view.get(lease_key) or b"")
             if lease.is_token:
-                entry = decode_entry(view.get("token/id/" + lease.token) or b"")
+                entry = decode_entry(view.get(TOKEN_ID_PREFIX + lease.token) or b"")
                 return None if self._tombstones.find(entry) is None else entry
         return None

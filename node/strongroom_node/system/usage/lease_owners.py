@@ -19,6 +19,7 @@ from strongroom_node.expiration.key_scan import count_keys
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
 from strongroom_node.identity.display_names import find_display_name
+from strongroom_node.lease_index.keys import LEASE_ID_PREFIX
 from strongroom_node.policy.visibility import get_folder
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
@@ -114,7 +115,7 @@ class _LeaseScan:
         Return the response fields of the scan. The cursor is encrypted, because it may name a hidden lease.
         """
         components = self._engine.components
-        leases, deadline = components.scope.view("lease/id/"), components.now() + SCAN_TIMEOUT_SECONDS
+        leases, deadline = components.scope.view(LEASE_ID_PREFIX), components.now() + SCAN_TIMEOUT_SECONDS
         is_first_page = not self._after
         while True:
             lease_ids = leases.walk("", self._after, SCAN_BATCH_SIZE)

@@ -11,9 +11,11 @@ from strongroom_node.handback.context import HandbackMount, HandbackNamespace
 from strongroom_node.handback.go_values import format_time, to_nanoseconds
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
+from strongroom_node.lease_index.keys import LEASE_ID_PREFIX
 from strongroom_node.lease_index.lease import Lease, PendingCreation
 from strongroom_node.takeover.converters.tokens.entries import LEASE_PREFIX
 from strongroom_node.takeover.errors import Obsolete, Omitted
+from strongroom_node.tokens.keys import TOKEN_ID_PREFIX
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.crypto.entropy import random_base62, random_uuid
 
@@ -82,7 +84,7 @@ def convert_leases(namespace: HandbackNamespace) -> None:
     """Convert the leases of secrets, and the intents, which the target revokes as expired leases."""
     owner = _OwnerToken(namespace)
     has_leases = False
-    for record in namespace.scan("lease/id/"):
+    for record in namespace.scan(LEASE_ID_PREFIX):
         with namespace.item("sys/leases/lookup/", "leases") as item:
             lease = item.decode(record, _LEASE)
             if lease.is_token:
@@ -133,7 +135,7 @@ def _compute_expiry(namespace: HandbackNamespace, lease: Lease) -> float:
     seen = set()
     while token_key and token_key not in seen:
         seen.add(token_key)
-        tokens = [decode_entry(stored) for view in views if (stored := view.get(f"token/id/{token_key}"))]
+        tokens = [decode_entry(stored) for view in views if (stored := view.get(TOKEN_ID_PREFIX + token_key))]
         times += (time for token in tokens for time in (token.expire_time, token.due))
         token_key = next((token.parent for token in tokens if token.parent), "")
     return min(filter(None, times), default=0.0)
