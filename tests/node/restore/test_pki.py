@@ -9,8 +9,11 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.fakes.hsm import FakeHSM
+from support.samples import keys
+from support.samples.certificates import SampleCA
 
 from strongroom_node.engines.pki import ENGINE, restore, run_periodic_work
+from strongroom_node.sdk.crypto.certificates import encode_pem
 
 pytestmark = pytest.mark.integration
 
@@ -171,6 +174,19 @@ async def test_ca_that_was_imported_again_does_not_return_twice(root_node, parts
     assert (await issue(node))["issuing_ca"] == ca["certificate"]
 
 
+async def test_returned_key_is_not_given_to_an_issuer_that_is_restricted_to_rsa_pss(root_node):
+    node = root_node
+    ca = SampleCA(key=keys.rsa_key())
+    await node.write("sys/mounts/pki", type="pki")
+    await node.write("pki/keys/import", pem_bundle=ca.key_pem)
+    archive = await node.save()
+    await node.delete("pki/root")
+    certificate = encode_pem("CERTIFICATE", keys.replace_key(ca.certificate, keys.pss_public(ca.key)))
+    await node.write("pki/issuers/import/cert", pem_bundle=certificate)
+    await node.restore(archive)
+    assert (len(await list_ids(node, "keys")), (await node.read("pki/issuer/default"))["key_id"]) == (1, "")
+
+
 async def test_ca_stays_deleted_if_the_mount_is_full(root_node, monkeypatch):
     node = root_node
     old = await create_ca(node)
@@ -197,6 +213,18 @@ async def test_chain_is_complete_again_when_one_of_its_issuers_returns(root_node
     assert await node.read_report() == {"returned_with_credentials": [f"pki/issuer/{deleted}"]}
     assert await node.read("pki/issuer/sub") == saved
     assert len(saved["ca_chain"]) == 2
+
+
+async def test_manual_chain_that_was_changed_stays_when_an_issuer_returns(root_node):
+    node = root_node
+    await create_ca(node)
+    await create_intermediate(node)
+    await generate_root(node, "other")
+    archive = await node.save()
+    await node.write("pki/issuer/sub", issuer_name="sub", manual_chain=["self"])
+    await node.delete("pki/issuer/other")
+    await node.restore(archive)
+    assert len((await node.read("pki/issuer/sub"))["ca_chain"]) == 1
 
 
 async def test_intermediate_that_its_parent_has_revoked_returns_revoked(root_node):
