@@ -91,6 +91,7 @@ def test_takeover_page_shows_the_report_of_a_recovery(open_tab, api, tmp_path):
         "revoked": {"tokens": 2, "certificates": 1}, "warnings": ["an earlier snapshot was used"],
         "rotated_credentials": [{"path": "database/config/pg"}], "missing_keys": [], "unrevoked_leases": [],
         "later_changes": [{"path": HOSTILE_PATH, "operation": "deleted"}],
+        "credentials": {"kept": ["auth/userpass/users/later"], "changed": []},
     }  # fmt: skip
     tab = open_tab(bypass_csp=True)
     tab.page.route("**/v1/sys/takeover", lambda route: route.fulfill(json={"data": report}))
@@ -98,6 +99,7 @@ def test_takeover_page_shows_the_report_of_a_recovery(open_tab, api, tmp_path):
     tab.go("sys/takeover")
     for text in (HOSTILE_PATH, "database/config/pg", "2 tokens, 1 certificate", "an earlier snapshot was used"):
         tab.expect_text(text)
+    expect(tab.page.locator(".backups-outcome")).to_have_text("Created later, and keptauth/userpass/users/later")
     tab.check_accessibility()
     cli, _, _ = copy_as(tab, "Activate the cluster")
     assert cli == "strongroom operator activate -yes"

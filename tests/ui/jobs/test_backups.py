@@ -13,7 +13,8 @@ from support.harness.clusters.cluster import running_cluster
 from strongroom_cluster.archive.unpack import ArchiveKeysMismatch
 from strongroom_node.backup.snapshots.restore_keys import explain_mismatch
 
-PAGE = "sys/storage/raft/snapshot-auto/"
+SNAPSHOT = "sys/storage/raft/snapshot"
+PAGE = f"{SNAPSHOT}-auto/"
 
 
 @pytest.fixture
@@ -54,22 +55,81 @@ def test_snapshot_is_restored_on_a_page_that_a_standby_serves(open_tab, cluster,
     token = cluster.root(cluster.leader(), "POST", "auth/token/create", {}).body["auth"]["client_token"]
     snapshot = cluster.root(cluster.leader(), "GET", "sys/storage/raft/snapshot").raw
     api.write("auth/token/revoke", token=token)
-    api.write("sys/policies/acl/later", policy="# not saved")
-    tab = open_tab(api.address)
+    api.write("sys/policies/acl/later<b>", policy="# not saved")
+    tab = open_tab(api.address, bypass_csp=True)
     tab.allow("status of 50")
     tab.log_in(api.token, PAGE)
     tab.page.locator("input[type=file]").set_input_files({"name": "good.snap", "mimeType": "", "buffer": snapshot})
     tab.page.get_by_label("Restore exactly").set_checked(is_exact)
     tab.click("Restore this snapshot")
-    expect(tab.page.get_by_role("dialog")).to_contain_text("passwords work again" if is_exact else "locks stay so")
+    dialog = tab.page.get_by_role("dialog")
+    expect(dialog).to_contain_text("passwords work again" if is_exact else "logs nobody out")
+    lists = [] if is_exact else ["Younger than the snapshot, and keptsys/policies/acl/later<b>"]
+    expect(dialog.locator(".backups-outcome")).to_have_text(lists)
+    tab.check_accessibility()
     tab.page.get_by_label("to confirm").fill("restore")
     tab.click("Restore")
     tab.expect_status("Restored good.snap")
     assert cluster.leader().request("GET", "auth/token/lookup-self", token=token).status == (200 if is_exact else 403)
-    assert api.read("sys/policies/acl/later") is None
+    assert (api.read("sys/policies/acl/later<b>") is None) == is_exact
+    expect(tab.page.get_by_role("button", name="Restore this snapshot")).to_have_count(0)  # the page has reloaded
+    tab.expect_text("Snapshot files")
+    expect(tab.page.locator("section", has_text="Latest restore").locator(".backups-outcome")).to_have_text(lists)
+    expect(tab.page.get_by_text("A restore logs nobody out")).to_have_count(0)
+    tab.check_accessibility()
 
 
-def test_restore_that_needs_force_offers_it_and_shows_the_warnings(open_tab, cluster):
+def test_dry_run_rejects_a_snapshot_that_is_no_ancestor_and_explains_an_exact_restore(open_tab, browser, tmp_path):
+    with running_cluster(tmp_path, 1, extra="ui = true\n") as cluster:
+        node = cluster.leader()
+        api = API(node.address, cluster.token)
+        earlier = cluster.root(node, "GET", SNAPSHOT).raw
+        api.write("sys/policies/acl/later", policy="# only in the later snapshot")
+        later = cluster.root(node, "GET", SNAPSHOT).raw
+        assert node.request("PUT", f"{SNAPSHOT}?exact=true", earlier, token=cluster.token).status == 204
+        tab = open_tab(api.address)
+        tab.allow("status of 50", "status of 400")
+        tab.log_in(api.token, PAGE)
+        tab.page.locator("input[type=file]").set_input_files({"name": "later.snap", "mimeType": "", "buffer": later})
+        tab.click("Restore this snapshot")
+        dialog = tab.page.get_by_role("dialog")
+        expect(dialog).to_contain_text(re.compile("does not descend.*-exact is Restore exactly. Revoked credentials"))
+        expect(dialog).not_to_contain_text("curl")
+        expect(dialog.get_by_role("button", name="Restore")).to_have_count(0)
+        tab.click("Back")
+        tab.page.get_by_label("Restore exactly").check()
+        tab.click("Restore this snapshot")
+        expect(dialog).to_contain_text("so it starts on hold")
+        assert api.read("sys/policies/acl/later") is None
+        tab.page.get_by_label("to confirm").fill("restore")
+        tab.click("Restore")
+        tab.expect_status("so it is on hold")
+        assert api.read("sys/policies/acl/later")
+
+
+def test_restore_without_a_dry_run_is_offered_and_a_long_report_is_exported(open_tab, browser, tmp_path):
+    with running_cluster(tmp_path, 1, extra="ui = true\n") as cluster:
+        api = API(cluster.leader().address, cluster.token)
+        snapshot = cluster.root(cluster.leader(), "GET", SNAPSHOT).raw
+        tab = open_tab(api.address)
+        tab.allow("status of 400")
+        old_error = {"errors": ["failed to decode JSON input: expected an object"]}  # that of 0.10.0
+        tab.page.route("**/raft/snapshot-preview", lambda route: route.fulfill(status=400, json=old_error))
+        report = {"restored_at": "2026-01-02T03:04:05Z", "snapshot_created": ""}
+        report["kept"] = [f"kv{number}/" for number in range(103)]
+        tab.page.route("**/raft/snapshot-report", lambda route: route.fulfill(json={"data": report}))
+        tab.log_in(api.token, PAGE)
+        tab.expect_text("and 3 more in the CSV file")
+        with tab.page.expect_download() as download:
+            tab.click("Export CSV")
+        assert "kv102/" in download.value.path().read_text()
+        tab.page.locator("input[type=file]").set_input_files({"name": "good.snap", "mimeType": "", "buffer": snapshot})
+        tab.click("Restore this snapshot")
+        expect(tab.page.get_by_role("dialog")).to_contain_text("There is no dry run to show")
+        expect(tab.page.get_by_label("to confirm")).to_be_visible()
+
+
+def test_restore_that_needs_force_offers_it(open_tab, cluster):
     api = API(cluster.standbys()[0].address, cluster.token)
     token = cluster.root(cluster.leader(), "POST", "auth/token/create", {}).body["auth"]["client_token"]
     snapshot = cluster.root(cluster.leader(), "GET", "sys/storage/raft/snapshot").raw
@@ -77,17 +137,16 @@ def test_restore_that_needs_force_offers_it_and_shows_the_warnings(open_tab, clu
     tab = open_tab(api.address)
     tab.allow("status of 50", "status of 400")
     rejection = {"errors": [explain_mismatch(ArchiveKeysMismatch(is_unwrapped=True), has_auto_unseal=True)]}
-    tab.page.route("**/raft/snapshot", lambda route: route.fulfill(status=400, json=rejection))
+    tab.page.route("**/raft/snapshot-preview", lambda route: route.fulfill(status=400, json=rejection))
     tab.log_in(api.token, PAGE)
     tab.page.locator("input[type=file]").set_input_files({"name": "good.snap", "mimeType": "", "buffer": snapshot})
     tab.click("Restore this snapshot")
-    tab.page.get_by_label("to confirm").fill("restore")
-    tab.click("Restore")
     tab.expect_text("was not restored: the snapshot belongs to another cluster")
     tab.click("Restore with its own keys")
     tab.page.get_by_label("to confirm").fill("restore")
     tab.click("Restore")
-    tab.expect_status("Restored good.snap. These stay as they were before the restore: revoked tokens (1)")
+    tab.expect_status("Restored good.snap")
+    assert cluster.leader().request("GET", "auth/token/lookup-self", token=token).status == 403
 
 
 def test_schedule_with_a_bucket_is_added_after_its_test_fails_once_and_is_edited(open_tab, cluster):

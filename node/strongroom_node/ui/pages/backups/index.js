@@ -11,8 +11,9 @@ import { createDrillSection } from "./drill.js";
 import { DRILL, DRILL_KEY } from "./drill_load.js";
 import { createBackUpButton, MARKER } from "./now.js";
 import { loadSeals, RECOVERY_DRILL, Recovery } from "./recovery.js";
+import { LatestRestore, REPORT } from "./restore_report.js";
 import { AddButton, CONFIG, isPending, NEW_SCHEDULE, Schedules, STATUS } from "./schedules.js";
-import { createFileSection, FORCE, SNAPSHOT, VERIFY } from "./snapshot_file.js";
+import { createFileSection, DRY_RUN, FORCE, SNAPSHOT, VERIFY } from "./snapshot_file.js";
 
 const TITLE = "Backups and drills";
 const POLL_INTERVAL_MS = 10_000; // every poll adds entries to the audit log
@@ -24,7 +25,7 @@ const RETENTION_WARNING = /^expired backups were not deleted.*/s;
 async function load(signal, options = {}) {
 	const { keys } = await list(CONFIG, {}, signal, options);
 	const can = await loadCapabilities([
-		...[DRILL, DRILL_KEY, RECOVERY_DRILL, MARKER, SNAPSHOT, VERIFY, FORCE, NEW_SCHEDULE],
+		...[DRILL, DRILL_KEY, RECOVERY_DRILL, MARKER, SNAPSHOT, VERIFY, FORCE, DRY_RUN, REPORT, NEW_SCHEDULE],
 		...keys.flatMap((name) => [CONFIG + name, STATUS + name]),
 	]);
 	const readIfAllowed = (path) =>
@@ -46,7 +47,7 @@ async function load(signal, options = {}) {
 
 const formatReadRule = (path) => formatRule(path, ["read", "sudo"]);
 
-const listRequests = ({ schedules, drill }) => [
+const listRequests = ({ schedules, drill, restoreReport }) => [
 	...schedules.map(({ name }) => ({
 		label: `Status of ${name}`,
 		method: "GET",
@@ -69,6 +70,7 @@ const listRequests = ({ schedules, drill }) => [
 		path: SNAPSHOT,
 		cli: ["operator", "raft", "snapshot", "save", "backup.snap"],
 	},
+	restoreReport && { label: "Report of the latest restore", method: "GET", path: REPORT },
 	drill && { label: "Status of drills", method: "GET", path: DRILL, sudo: true },
 ];
 
@@ -81,10 +83,13 @@ export default async function openBackups(page) {
 	}
 	const state = {
 		...(await load(page.signal)),
+		restoreReport: null,
 		loadedAt: Date.now(),
 		refresh: async () =>
 			Object.assign(state, await load(page.signal, PREVIEW).catch((error) => ({ error })), { loadedAt: Date.now() }),
 	};
+	// It can have many paths, so it is not polled. An active node of the previous release has none.
+	if (state.can(REPORT, "read")) state.restoreReport = await read(REPORT, {}, page.signal, PREVIEW).catch(() => null);
 	const files = createFileSection(state, page.signal);
 	const BackUpButton = createBackUpButton(state, files.saveAndVerify, page.signal);
 	const drills = createDrillSection(state, page);
@@ -103,6 +108,7 @@ export default async function openBackups(page) {
 			Schedules(state),
 			Recovery(state),
 			files.view(),
+			state.restoreReport && LatestRestore(state.restoreReport),
 			state.drill && drills.view(),
 		);
 }

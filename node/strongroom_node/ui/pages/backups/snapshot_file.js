@@ -2,7 +2,7 @@
 
 import { send } from "../../api.js";
 import { Button, Notice } from "../../components/basics.js";
-import { confirmAction } from "../../components/dialog.js";
+import { confirmAction, openDialog } from "../../components/dialog.js";
 import { download, FileButton } from "../../components/files.js";
 import { Section } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
@@ -10,21 +10,25 @@ import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
 import { refreshSeal } from "../../session.js";
+import { addWarnings } from "../../warnings.js";
+import { REPORT, ReportLists, splitWarning } from "./restore_report.js";
 import { CheckboxField } from "./storage.js";
 
 export const SNAPSHOT = "sys/storage/raft/snapshot";
 export const VERIFY = `${SNAPSHOT}-verify`;
 export const FORCE = `${SNAPSHOT}-force`;
+export const DRY_RUN = `${SNAPSHOT}-preview`;
 const TRANSFER_TIMEOUT_MS = 3_600_000; // the server's limit for one verification
 const OTHER_KEYS = ["wrong_key", "key_required"];
-const DECISIONS_TEXT = [
-	"Revoked credentials, deleted people, changed passwords and locks stay so. ",
-	"Tokens and leases that were issued since the snapshot are revoked, except for your own token.",
+const CREDENTIALS_TEXT = [
+	"This brings back the snapshot's secrets, policies, roles, groups and mounts, and logs nobody out. What was revoked ",
+	"stays revoked. Later tokens, users, keys, mounts and policies stay, even an intruder's.",
 ];
 const EXACT_TEXT = [
-	"Revoked credentials, deleted people and former passwords work again, and credentials that were issued since the ",
-	"snapshot are never revoked. Your own token may stop working.",
+	"Revoked credentials, deleted people and former passwords work again. Later tokens, users, keys, mounts and policies ",
+	"are gone, and later leases are never revoked. Your own token may stop working.",
 ];
+const HOLD_TEXT = "This cluster does not descend from the snapshot, so it starts on hold.";
 const FORCE_TEXT = [
 	" All nodes then seal, and need the keys of the snapshot. ",
 	"If it is another cluster's, its own tokens and people replace this cluster's, which then starts on hold.",
@@ -45,8 +49,8 @@ async function saveSnapshot(local, signal) {
 	}
 }
 
-const upload = (path, file, signal, query) =>
-	send({ method: "POST", path, query, body: file, timeoutMs: TRANSFER_TIMEOUT_MS, signal });
+const upload = (path, file, options) =>
+	send({ method: "POST", path, body: file, timeoutMs: TRANSFER_TIMEOUT_MS, ...options });
 
 async function verifyFile(state, local, file, signal) {
 	if (!file.size) return (local.chosen = { file, verdict: { result: "bad", error: "the file is empty" } });
@@ -54,26 +58,77 @@ async function verifyFile(state, local, file, signal) {
 	const unverified = (error) => ({ result: "not_verified", error });
 	const chosen = (local.chosen = { file, verdict: canVerify ? null : unverified("your token may not verify it") });
 	if (!canVerify) return;
-	chosen.verdict = await upload(VERIFY, file, signal).then(
+	chosen.verdict = await upload(VERIFY, file, { signal }).then(
 		({ data }) => data,
 		(error) => unverified(error.message),
 	);
 }
 
-async function restoreFile(chosen, isForced) {
-	const { file, exact } = chosen;
+// Another cluster's snapshot passes the verification if both use the same seal.
+const needsForce = (error) => error.message.includes("use snapshot-force");
+
+/** Return `{data, warnings}` of a dry run, or `{error}`. */
+async function previewRestore({ can }, chosen, query, signal) {
+	if (!can(DRY_RUN, "update")) return { error: new Error(`your token lacks update on ${DRY_RUN}`) };
+	chosen.isPreviewing = true;
+	try {
+		return await upload(DRY_RUN, chosen.file, { query, signal, isPreview: true });
+	} catch (error) {
+		return { error };
+	} finally {
+		chosen.isPreviewing = false;
+	}
+}
+
+function DryRun({ data, warnings, error }) {
+	if (error) return Notice("info", `There is no dry run to show: ${error.message}`);
+	return [
+		data.starts_on_hold && Notice("warning", HOLD_TEXT),
+		warnings?.map((warning) => Notice("warning", warning)),
+		data.keeps_credentials && [h("p", null, "A dry run has this result:"), ReportLists(data, "restore-dry-run.csv")],
+	];
+}
+
+function showRejection(file, { message }) {
+	return openDialog(`${file.name} cannot be restored`, (close) =>
+		h(
+			"div",
+			{ class: "stack tight" },
+			Notice("danger", "Dry run: ", message.replace(/ Vault's CLI lacks .*/s, "")),
+			message.includes("-exact") &&
+				h("p", null, "Here, -exact is ", h("strong", null, "Restore exactly"), ". ", EXACT_TEXT),
+			h("div", { class: "actions" }, Button({ "data-cancel": true, onclick: () => close() }, "Back")),
+		),
+	);
+}
+
+async function restoreFile(state, chosen, isForced, signal) {
+	const { file } = chosen;
+	const exact = chosen.exact || null;
+	const preview = await previewRestore(state, chosen, { exact, force: isForced || null }, signal);
+	const { error } = preview;
+	if (signal.aborted) return;
+	if (error && !isForced && needsForce(error)) return (chosen.rejection = error.message);
+	// An active node of the previous release has no dry run, and takes the upload for JSON.
+	if (error?.status === 400 && !error.message.includes("JSON input")) return showRejection(file, error);
 	async function run() {
 		try {
-			await upload(isForced ? FORCE : SNAPSHOT, file, undefined, { exact: exact || null });
+			const { warnings } = await upload(isForced ? FORCE : SNAPSHOT, file, { query: { exact }, ownWarnings: /.*/s });
+			const lines = warnings?.flatMap((header) => splitWarning(header, state.can(REPORT, "read")));
+			addWarnings(lines ?? [], false);
 		} catch (error) {
-			// Another cluster's snapshot passes the verification if both use the same seal.
-			if (isForced || !error.message.includes("use snapshot-force")) throw error;
+			if (isForced || !needsForce(error)) throw error;
 			chosen.rejection = error.message;
 		}
 	}
+	const isExact = preview.data ? !preview.data.keeps_credentials : exact;
 	const isConfirmed = await confirmAction({
 		title: `Restore ${file.name}?`,
-		text: ["This replaces all data of the cluster. ", exact ? EXACT_TEXT : DECISIONS_TEXT, isForced && FORCE_TEXT],
+		text: [
+			isExact ? ["This replaces all data of the cluster. ", EXACT_TEXT] : CREDENTIALS_TEXT,
+			isForced && FORCE_TEXT,
+		],
+		fields: () => DryRun(preview),
 		name: "restore",
 		action: "Restore",
 		run,
@@ -98,19 +153,27 @@ function Verdict({ file, verdict, rejection }) {
 	);
 }
 
-function Restore({ can }, chosen) {
+function Restore(state, chosen, signal) {
 	const { verdict } = chosen;
 	const isForced = Boolean(chosen.rejection) || OTHER_KEYS.includes(verdict.reason);
-	if ((verdict.result === "bad" && !isForced) || !can(isForced ? FORCE : SNAPSHOT, "update")) return null;
-	const onclick = reportErrors(() => restoreFile(chosen, isForced));
+	if ((verdict.result === "bad" && !isForced) || !state.can(isForced ? FORCE : SNAPSHOT, "update")) return null;
+	const onclick = reportErrors(() => restoreFile(state, chosen, isForced, signal));
 	return h(
 		"div",
 		{ class: "stack tight" },
-		CheckboxField(chosen, "exact", "Restore exactly", "Also undoes later revocations, password changes and locks."),
+		CheckboxField(
+			chosen,
+			"exact",
+			"Restore exactly",
+			"Takes the credentials from the snapshot too, even revoked ones.",
+		),
 		h(
 			"div",
 			null,
-			Button({ kind: "danger", onclick }, isForced ? "Restore with its own keys" : "Restore this snapshot"),
+			Button(
+				{ kind: "danger", busy: chosen.isPreviewing, onclick },
+				isForced ? "Restore with its own keys" : "Restore this snapshot",
+			),
 		),
 	);
 }
@@ -145,7 +208,7 @@ export function createFileSection(state, signal) {
 					{ class: "muted" },
 					"Values in a snapshot are encrypted, but names are readable. Choosing a file only verifies it.",
 				),
-				local.chosen && [Verdict(local.chosen), local.chosen.verdict && Restore(state, local.chosen)],
+				local.chosen && [Verdict(local.chosen), local.chosen.verdict && Restore(state, local.chosen, signal)],
 			)
 		);
 	}

@@ -7,6 +7,7 @@ import { Moment } from "../../components/record.js";
 import { Properties, Table } from "../../components/table.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
+import { ReportLists } from "../backups/restore_report.js";
 
 const ROWS_MAX = 100;
 
@@ -18,10 +19,25 @@ const SECTIONS = [
 	["later_changes", "Later changes", "Change", "operation"],
 ];
 
+const CREDENTIAL_HEADINGS = {
+	returned_with_credentials: "Deleted later, and back with the credentials of the recovered time",
+	returned_soft_deleted: "Deleted later, and back as soft-deleted",
+	kept: "Created later, and kept",
+	changed: "Changed later, and kept",
+	unchanged: "In their latest state, because of their plugin",
+};
+
 export const RECOVERY_ACTIVATION_TEXT = [
-	"Stop the old cluster for good first. This cluster then revokes expired leases and those issued after the recovered ",
-	"time. It also rotates passwords, which the old cluster would not know.",
+	"Stop the old cluster for good first. This cluster then revokes expired leases, and after -only-revocations those ",
+	"issued since the recovered time. It also rotates passwords, which the old cluster would not know.",
 ];
+
+const Credentials = (credentials) =>
+	Section(
+		{ title: "Credentials" },
+		h("p", { class: "muted" }, "Later tokens, leases, users, keys, mounts and policies were kept, even an intruder's."),
+		ReportLists(credentials, "recovery-credentials.csv", CREDENTIAL_HEADINGS),
+	);
 
 function Findings(report, section) {
 	const [name, title, detailTitle, field] = section;
@@ -62,5 +78,6 @@ export const RecoveryPage = (report, requests, activate) =>
 		},
 		report.warnings.map((warning) => Notice("warning", `Warning: ${warning}.`)),
 		Overview(report),
+		report.credentials && Credentials(report.credentials),
 		SECTIONS.map((section) => Findings(report, section)),
 	);
