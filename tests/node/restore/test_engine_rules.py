@@ -1,5 +1,7 @@
 """The records of auth methods and of engines with an external system, through a restore. No such system is called."""
 
+from base64 import b64encode
+
 import pytest
 from support.harness.clusters.restores import running_restoring_node
 
@@ -136,7 +138,7 @@ async def test_role_tag_of_a_deleted_aws_role_is_valid_again_only_if_the_role_is
     path = "auth/aws/role/app"
     await enable(node, "auth/aws")
     await node.write(path, **AWS_ROLE)
-    tag = (await node.write(f"{path}/tag")).data["tag_value"]
+    tag = b64encode((await node.write(f"{path}/tag")).data["tag_value"].encode()).decode()  # it may contain "//"
     archive = await node.save()
     await node.delete(path)
     if is_recreated:
