@@ -224,12 +224,121 @@ export VAULT_ADDR=https://127.0.0.2:8210
         find_step(page, "schedule daily").substitute({"/mnt": "$PWD"}).expect("... daily: good ..."),
         *(find_step(page, "snapshot save"), erase, find_step(page, "restore backup.snap"), REQUIRE_SECRET),
         *(Step("export CURL_CA_BUNDLE=$VAULT_CACERT\n"), erase, find_step(page, "restore -exact"), REQUIRE_SECRET),
+        Step("strongroom read sys/storage/raft/snapshot-report || true\n", "No value ..."),  # curl's was exact too
         *(start_recovered, REQUIRE_SECRET),
     ]
     with running_moto() as moto:
         environment = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_REGION": "eu-west-1"}
         create_bucket = Step(f"curl -fsS -X PUT {moto.address}/backups\n")
         run_steps([create_bucket, *steps], tmp_path, {**environment, "AWS_ENDPOINT_URL": moto.address})
+
+
+def test_restore_prints_the_report_of_the_example(tmp_path):
+    week = Step("""
+start one 127.0.0.1 "$SEAL"
+export VAULT_TOKEN=$(strongroom operator init -recovery-shares=1 -recovery-threshold=1 -format=json | jq -r .root_token)
+retry strongroom secrets enable -path=secret kv-v2
+strongroom secrets enable transit
+for method in approle userpass; do strongroom auth enable $method; done
+strongroom kv put secret/shop password=s3cret
+strongroom write auth/userpass/users/bob password=correct-horse
+strongroom write -f auth/approle/role/ci
+strongroom write -f transit/keys/orders
+strongroom operator raft snapshot save monday.snap
+strongroom delete auth/userpass/users/bob
+strongroom secrets enable -path=cards transit
+strongroom kv metadata delete secret/shop
+strongroom delete auth/approle/role/ci
+strongroom write transit/keys/orders/config deletion_allowed=true
+strongroom delete transit/keys/orders
+""")
+    restore = find_step(PAGES / "backup-and-restore.md", "monday.snap")
+    read_secret = Step("strongroom kv get -field=password secret/shop\n", "s3cret")
+    run_steps([DEFINE_FUNCTIONS, week, restore, read_secret], tmp_path, {})
+
+
+BEFORE_INTRUSION = Step(r"""
+start one 127.0.0.1
+strongroom operator init -key-shares=1 -key-threshold=1 -format=json > init.json
+key=$(jq -r '.unseal_keys_b64[0]' init.json)
+strongroom operator unseal "$key"
+export VAULT_TOKEN=$(jq -r .root_token init.json) CURL_CA_BUNDLE=$VAULT_CACERT
+post() { curl -fsS -H "X-Vault-Token: $VAULT_TOKEN" -d "${2-}" "$VAULT_ADDR/v1/$1"; }
+create_token() { post "$@" | jq -er .auth.client_token; }
+create_login() { post "auth/approle/role/$1/secret-id" | jq -ec "{role_id: \"$1\", secret_id: .data.secret_id}"; }
+retry post sys/namespaces/team
+post sys/mounts/otp '{"type": "ssh"}'
+post otp/roles/r '{"key_type": "otp", "default_user": "u", "cidr_list": "127.0.0.1/32"}'
+for method in approle userpass; do post sys/auth/$method "{\"type\": \"$method\"}"; done
+for role in app other retired; do post auth/approle/role/$role "{\"role_id\": \"$role\"}"; done
+for user in ann bob carol; do post auth/userpass/users/$user '{"password": "old", "token_policies": "staff"}'; done
+post sys/policies/acl/staff '{"policy": "# nothing"}'
+revoked_token=$(create_token auth/token/create-orphan)
+destroyed_login=$(create_login other) retired_login=$(create_login retired) valid_login=$(create_login other)
+strongroom operator raft snapshot save before.snap
+post auth/token/revoke "{\"token\": \"$revoked_token\"}"
+for login in "$destroyed_login" "$retired_login"; do
+    post "auth/approle/role/$(jq -r .role_id <<< "$login")/secret-id/destroy" "$(jq -c '{secret_id}' <<< "$login")"
+done
+strongroom delete auth/approle/role/retired
+strongroom delete auth/userpass/users/bob
+""")
+INTRUSION = Step(r"""
+everything='{"policy": "path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"sudo\"] }"}'
+for policy in backdoor staff; do post sys/policies/acl/$policy "$everything"; done
+post sys/auth/backdoor '{"type": "userpass"}'
+for user in userpass/users/mallory userpass/users/ann backdoor/users/eve; do
+    post auth/$user '{"password": "evil", "token_policies": "backdoor"}'
+done
+post identity/entity '{"name": "mallory", "policies": "backdoor"}'
+intruder_login=$(create_login app)
+batch='{"type": "batch", "policies": ["backdoor"]}'
+tokens=(
+    "$(create_token auth/token/create-orphan "$batch")" "$(create_token team/auth/token/create-orphan "$batch")"
+    "$VAULT_TOKEN" "$(create_token auth/token/create)" "$(create_token auth/token/create-orphan)"
+    "$(create_token team/auth/token/create-orphan '{"policies": ["default"]}')"
+)
+wrapping_token=$(strongroom token create -orphan -wrap-ttl=1h -field=wrapping_token)
+lease=$(VAULT_TOKEN=${tokens[0]} post otp/creds/r '{"ip": "127.0.0.1"}' | jq -c '{lease_id}')
+get_status() { curl -sS -o /dev/null -w '%{http_code} ' "${@:2}" "$VAULT_ADDR/v1/$1"; }
+check_tokens() {
+    for token in "$@"; do get_status team/auth/token/lookup-self -H "X-Vault-Token: $token"; done
+    get_status sys/wrapping/lookup -d "{\"token\": \"$wrapping_token\"}"
+    get_status sys/leases/lookup -H "X-Vault-Token: $VAULT_TOKEN" -d "$lease"
+}
+VAULT_TOKEN=$(create_token auth/token/create-orphan)
+printf new > new-password
+set +o pipefail  # as in an operator's shell, an empty list is no error
+""")
+
+
+def test_restore_after_an_intrusion_removes_the_intruders_access_and_revives_no_credential(tmp_path):
+    restore, clean_up, revoke = read_steps(PAGES / "backup-and-restore.md", "Restore after an intrusion")
+    rekey = find_step(PAGES / "key-rotation.md", "rekey -init").type_at_prompt("operator rekey", '"$key"')
+    check_tokens = 'check_tokens "${tokens[@]}" "$revoked_token"\n'
+    check_logins = Step(
+        """
+for login in "$intruder_login" "$destroyed_login" "$retired_login"; do get_status auth/approle/login -d "$login"; done
+for user in userpass/login/mallory userpass/login/ann backdoor/login/eve; do
+    get_status auth/$user -d '{"password": "evil"}'
+done
+get_status auth/userpass/login/bob -d '{"password": "old"}'
+get_status auth/userpass/login/carol -d '{"password": "old"}'
+get_status auth/userpass/login/ann -d '{"password": "new"}'
+get_status auth/approle/login -d "$valid_login"
+strongroom policy list
+strongroom policy read staff
+""",
+        "400 400 400  400 400 403  400  200 200 200  default ... staff root # nothing",
+    )
+    steps = [
+        *(DEFINE_FUNCTIONS, BEFORE_INTRUSION, INTRUSION, restore),
+        Step(check_tokens, "200 200 200 200 200 200  403  200 200"),
+        *(clean_up, revoke.substitute({"database/": "otp/"}), rekey),
+        Step(check_tokens, "403 403 403 403 403 403  403  400 400"),
+        check_logins,
+    ]
+    assert "backdoor" not in run_steps(steps, tmp_path, {})[-1]
 
 
 def test_tools_for_a_mistake_name_its_author_and_print_their_plans(tmp_path):

@@ -71,12 +71,22 @@ REKEY_VERIFICATION: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
-RESTORED_DECISIONS: Final = Difference(
-    request="Restore a snapshot from before a revocation, a person's deletion, a password change or a lock",
-    strongroom="[They stay](operations/backup-and-restore.md#what-stays), and later leases are revoked. Writes get 503"
-    " meanwhile. `-exact` undoes them",
-    vault="Undone",
-    openbao="Undone",
+RESTORED_CREDENTIALS: Final = Difference(
+    request="Restore an earlier snapshot",
+    strongroom="[Credentials stay as they are](operations/backup-and-restore.md#what-stays), and so do later mounts,"
+    " policies, roles and groups. Writes get 503 meanwhile. `-exact` is Vault's restore",
+    vault="Revives what was revoked, and removes all that is younger",
+    openbao="Revives what was revoked, and removes all that is younger",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+NEWER_SNAPSHOT: Final = Difference(
+    request="Restore a snapshot with writes that the cluster lacks, as after a backup of the storage",
+    strongroom="[Needs `-exact`](operations/backup-and-restore.md#a-snapshot-that-is-newer-than-the-cluster), and"
+    " starts on hold",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
     is_tested=False,

@@ -88,6 +88,12 @@ _KEYS_BY_FILE = {
             "operations/initialize: recovery/init",
             "operations/upgrade: config.format",
         ],
+        "test_restore_prints_the_report_of_the_example": ["operations/backup-and-restore: monday.snap"],
+        "test_restore_after_an_intrusion_removes_the_intruders_access_and_revives_no_credential": [
+            "operations/backup-and-restore: evidence.snap",
+            "operations/backup-and-restore: auth disable backdoor",
+            "operations/backup-and-restore: auth/token/accessors",
+        ],
         "test_cluster_grows_is_verified_restarted_and_shrinks": [
             "operations/corruption",
             "operations/health",
