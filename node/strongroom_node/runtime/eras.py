@@ -3,6 +3,7 @@
 Requests are served before the active node's duties have started, so a duty would come too late.
 """
 
+from collections.abc import Callable
 from contextvars import Context
 
 from strongroom_cluster.cluster_store import ClusterStore
@@ -13,9 +14,12 @@ from strongroom_node.sites.state import SiteStore
 
 
 class EraRecorder:
-    """Records where the history of a cluster's store may fork."""
+    """Records where the history of a cluster's store may fork. Only a primary site does, for all sites."""
 
-    def __init__(self, store: ClusterStore, node: NodeServices, site: SiteStore) -> None:
+    def __init__(
+        self, store: ClusterStore, node: NodeServices, site: SiteStore, is_primary: Callable[[], bool]
+    ) -> None:
+        self._is_primary = is_primary
         self._store = store
         self._node = node
         self._site = site
@@ -36,8 +40,8 @@ class EraRecorder:
 
     def _start_era(self) -> None:
         barrier = self._store.barrier
-        if barrier.fence.prefixes is not None or self._site.read_latest().is_secondary:
-            return  # a secondary has its primary's eras
+        if barrier.fence.prefixes is not None or not self._is_primary():
+            return
         snapshot = self._node.takeover_hold.find_restored_snapshot()  # the state has left that snapshot's history
         ends = [Position(self._node.settings.cluster_id(), snapshot.index)] if snapshot else self.list_positions()
         barrier.before_next_write = None

@@ -6,6 +6,7 @@ The loss report lists the writes that a former primary acknowledged and that the
 import re
 from typing import Final
 
+from strongroom_node.backup.lineage import PREFIX as LINEAGE_PREFIX
 from strongroom_node.core.approvals.records import PendingRequest
 from strongroom_node.core.approvals.store import parse_index_key, parse_record_key
 from strongroom_node.engines.kv.catalog import SECRET_KEY_PREFIXES, is_kv_mount
@@ -65,7 +66,7 @@ _OMITTED_PREFIXES: Final = (
     *("identity/alias/", "identity/group-alias/"),
     *(f"identity/scim/{index}/" for index in ("principal", "owner", "external-id", "deactivated")),
     *("sync/queue/", "sync/secrets/", "sync/remote/"),
-    *("core/trash/", "core/continuity/", "sys/quota/changes", "sys/policy/ttl/"),
+    *("core/trash/", "core/continuity/", LINEAGE_PREFIX, "sys/quota/changes", "sys/policy/ttl/"),
     *("events/", "webhooks/state/", "webhooks/queue/"),
     *("core/takeover/report/", "core/takeover/lockouts/", "core/takeover/catch-up/"),
 )

@@ -92,6 +92,11 @@ class ReplicationService:
         self.store.reload()
         self.gate.set_starting(is_starting=self.store.state.phase is Phase.RUNNING)
 
+    def is_confirmed_primary(self) -> bool:
+        """Return whether this site may write the shared records: it is no secondary, and was not found replaced."""
+        is_unconfirmed = self.gate.is_starting or self._announcer.has_found_newer_primary
+        return not (is_unconfirmed or self.store.read_latest().is_secondary)
+
     async def query_other_sites(self) -> None:
         """Find out whether another site was promoted while this node was sealed."""
         try:
