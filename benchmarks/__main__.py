@@ -30,6 +30,7 @@ PROGRAMS = {
     "replication": "benchmarks.macro.replication",
     "replication-cost": "benchmarks.macro.replication_cost",
     "report": "benchmarks.report.run",
+    "restore": "benchmarks.macro.restore",
     "round-trips": "benchmarks.macro.round_trips",
     "scale": "benchmarks.macro.scale",
     "namespaces": "benchmarks.macro.namespaces",

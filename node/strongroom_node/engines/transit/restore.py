@@ -63,10 +63,7 @@ async def _return_key(states: RestoreStates, name: str, key: TransitKey, version
         if existing.first_version == key.first_version and existing_versions.items() <= versions.items():
             break
         attempt += 1
-    if existing is None:
-        key = replace(key, id=generate_key_id(), soft_deleted=True)
-    else:
-        key = _add_versions(existing, key)
+    key = replace(key, id=generate_key_id(), soft_deleted=True) if existing is None else _add_versions(existing, key)
     async for number, version in iter_time_sliced(versions.items()):
         with states.restored.transaction() as tx:
             tx.put(f"{VERSIONS}{key.id}/{number}", version)

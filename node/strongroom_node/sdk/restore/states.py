@@ -7,14 +7,19 @@ Where a method takes a `location`, that is a prefix if it is empty or ends with 
 """
 
 import asyncio
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
-from typing import Final, NamedTuple
+from operator import itemgetter
+from typing import Final
+
+import msgspec
 
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import FLAGS_OFFSET, INDEX
 from strongroom_storage.view import StorageView
@@ -23,7 +28,8 @@ _PAGE_KEYS: Final = 500
 """Keys that are compared between two yields to the event loop, in about a millisecond."""
 
 _PAGE_BYTES_MAX: Final = 4 << 20
-"""The size of the differing records that are held in memory at once. A single one has up to 1 MiB."""
+_BATCH_RECORDS: Final = 32
+"""A page ends at the first batch that brings it to that size. A single record has up to 1 MiB."""
 
 
 class Outcome(StrEnum):
@@ -38,7 +44,7 @@ class Outcome(StrEnum):
     UNCHANGED = "unchanged"
 
 
-class _Difference(NamedTuple):
+class _Difference(msgspec.Struct, gc=False):
     key: str
     is_in_restored: bool
     current_record: bytes | None
@@ -156,38 +162,48 @@ class RestoreStates:
 
     async def _iter_differences(self, location: str) -> AsyncIterator[list[_Difference]]:
         """Yield pages of the records whose ciphertexts differ. The caller may write those records meanwhile."""
-        get_restored = self.restored_barrier.backend.get
-        get_current = self.current_barrier.backend.get
-        async for keys in self._iter_keys(location):
-            page: list[_Difference] = []
-            size = 0
-            for key in keys:
-                restored = get_restored(key) or b""
-                current = get_current(key) or b""
-                if restored[FLAGS_OFFSET:] != current[FLAGS_OFFSET:]:
-                    page.append(_Difference(key.decode().removeprefix(self.prefix), bool(restored), current or None))
-                    size += len(current)
-                    if size > _PAGE_BYTES_MAX:
-                        yield page
-                        page = []
-                        size = 0
-            yield page
-
-    async def _iter_keys(self, location: str) -> AsyncIterator[list[bytes]]:
         prefix = cursor = (self.prefix + location).encode()
-        if not is_directory(location):
-            yield [prefix]
-            return
         backends = (self.restored_barrier.backend, self.current_barrier.backend)
+        if not is_directory(location):
+            yield self._compare(*({prefix: record} if (record := each.get(prefix)) else {} for each in backends))
+            return
         while True:
-            # The first keys of both states together are among the first keys of each.
-            keys = sorted({key for backend in backends for key in backend.scan_keys(cursor)(_PAGE_KEYS)})[:_PAGE_KEYS]
-            if len(keys) < _PAGE_KEYS or not keys[-1].startswith(prefix):
-                yield [key for key in keys if key.startswith(prefix)]
+            pages = [_read_page(backend, prefix, cursor) for backend in backends]
+            end = min((page[-1][0] for page, has_more in pages if has_more), default=None)
+            yield self._compare(*(dict(page[: _count_up_to(page, end)]) for page, _ in pages))
+            if end is None:
                 return
-            yield keys
-            cursor = keys[-1] + b"\x00"
+            cursor = end + b"\x00"
             await asyncio.sleep(0)
+
+    def _compare(self, restored: dict[bytes, bytes], current: dict[bytes, bytes]) -> list[_Difference]:
+        """Return the records that differ in more than their index."""
+        if restored == current:
+            return []
+        start = len(self.prefix.encode())
+        return [
+            _Difference(key[start:].decode(), key in restored, current.get(key))
+            for key in sorted(restored | current)
+            if restored.get(key, b"")[FLAGS_OFFSET:] != current.get(key, b"")[FLAGS_OFFSET:]
+        ]
+
+
+def _read_page(backend: Backend, prefix: bytes, cursor: bytes) -> tuple[list[tuple[bytes, bytes]], bool]:
+    """Return the next records with a prefix, and whether more may follow."""
+    read_batch = backend.scan_records(cursor)
+    page: list[tuple[bytes, bytes]] = []
+    size = 0
+    while len(page) < _PAGE_KEYS and size < _PAGE_BYTES_MAX:
+        batch = read_batch(_BATCH_RECORDS if page else 1)
+        if not batch or not batch[-1][0].startswith(prefix):
+            return page + [each for each in batch if each[0].startswith(prefix)], False
+        page += batch
+        size += sum(map(len, map(itemgetter(1), batch)))
+    return page, True
+
+
+def _count_up_to(page: list[tuple[bytes, bytes]], last_key: bytes | None) -> int:
+    return len(page) if last_key is None else bisect_right(page, last_key, key=itemgetter(0))
 
 
 def is_directory(location: str) -> bool:
