@@ -225,8 +225,11 @@ async def test_administrator_whom_the_snapshots_group_lacks_keeps_their_policies
     assert "your token keeps" not in await node.restore(archive, token=token)
     assert not await node.succeeds("update", "auth/token/renew-self", token=token)
     node.clock.advance(86400)
-    await node.core.components.expiration.run_until_idle()
-    assert node.core.components.tokens.get_stored(node.core.components.tokens.compute_key(token)) is None
+    assert not await node.accepts(token)
+    node.core.components.expiration.wake()
+    await wait_until(
+        lambda: node.core.components.tokens.get_stored(node.core.components.tokens.compute_key(token)) is None
+    )
 
 
 @pytest.mark.parametrize("cause", ["older policy", "batch token"])

@@ -195,11 +195,9 @@ async def test_lease_of_a_namespace_expires_after_a_restore(root_node, accounts)
     await root_node.write("team/sys/mounts/accounts", type="accounts")
     archive = await root_node.save()
     await root_node.read("team/accounts/creds")
-    root_node.core.active_duties.restart = lambda: None
     await root_node.core.duties.stop()
-    await root_node.restore(archive)
     root_node.clock.advance(601)
-    root_node.core.duties.start("namespaces", root_node.core.namespaces.scheduler.run)
+    await root_node.restore(archive)
     await wait_until(lambda: not accounts.existing)
 
 

@@ -6,6 +6,7 @@ from support.harness.polling import wait_until
 
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.restore import states
+from strongroom_node.tokens.record import REVOKE_CHILDREN
 
 pytestmark = pytest.mark.integration
 
@@ -65,11 +66,10 @@ async def test_token_whose_revocation_is_in_progress_takes_its_children_with_it(
     await root_node.core.duties.stop()
     store = root_node.core.components.tokens
     with store.view.transaction() as tx:
-        store._tree._mark_revoked(tx, store.compute_key(tokens[0]), "tree", is_tree_root=True)
+        store._tree._mark_revoked(tx, store.compute_key(tokens[0]), REVOKE_CHILDREN, is_tree_root=True)
     await tx.commit()
-    root_node.core.active_duties.restart = lambda: None
     await root_node.restore(archive)
-    await root_node.core.components.expiration.run_until_idle()
+    await wait_until(lambda: store.get_stored(store.compute_key(tokens[0])) is None)
     assert not any([await root_node.accepts(token) for token in tokens])
 
 

@@ -219,8 +219,12 @@ OTHER_SITES = {
         "runtime/problems/rejected_records:view sdk/records:prefix"
     ),
     "a snapshot restore paces itself over the names": (
-        "restore/decisions:records_view restore/mounts/approle:ROLES restore/mounts/database:USERS_PREFIX "
-        "restore/revocations:records_view restore/revocations:restored"
+        "auth/approle/restore:ROLES engines/aws/restore:STATIC_ROLES engines/database/restore:CONFIGS "
+        "engines/database/restore:STATIC_ROLES engines/ldap/restore:ACCOUNTS engines/pki/restore:CRL_PREFIX "
+        "engines/pki/restore:_KEYS.records engines/pki/restore:self.records engines/pki_external_ca/restore:ROLES "
+        "identity/restore:index namespaces/deletion:view namespaces/ledger:names restore/contents:parent "
+        "restore/credentials:NAMESPACE_PREFIX restore/credentials:get_child_names_view "
+        "restore/credentials:records_view restore/report:view"
     ),
     "an external plugin lists its own keys": (
         "plugin_host/backend/callbacks:prefix plugin_host/backend/storage:_LONG_PREFIX "
