@@ -222,7 +222,7 @@ export VAULT_ADDR=https://127.0.0.2:8210
         find_step(recovery, "drill recovery").substitute(bucket),
         find_step(recovery, "recover -config").substitute(bucket),
         find_step(page, "schedule daily").substitute({"/mnt": "$PWD"}).expect("... daily: good ..."),
-        *(find_step(page, "snapshot save"), erase, find_step(page, "restore backup.snap"), REQUIRE_SECRET),
+        *(find_step(page, "save backup.snap"), erase, find_step(page, "restore backup.snap"), REQUIRE_SECRET),
         *(Step("export CURL_CA_BUNDLE=$VAULT_CACERT\n"), erase, find_step(page, "restore -exact"), REQUIRE_SECRET),
         Step("strongroom read sys/storage/raft/snapshot-report || true\n", "No value ..."),  # curl's was exact too
         *(start_recovered, REQUIRE_SECRET),
