@@ -163,7 +163,7 @@ class NamespaceContents:
         """Copy the tokens, leases and tasks. The mounts in which something has returned also get their former tasks."""
         states = self._states
         tasks = TaskStore(LeaseIndex(self._scope), self._now)
-        keys = [key for mount in rescheduled for key in tasks.list_keys(mount.accessor)]
+        keys = [key for mount in rescheduled for key in self._list_returning_tasks(tasks, mount)]
         former_tasks = {key: tasks.get(key) async for key in iter_time_sliced(keys)}
         await states.copy(*_CREDENTIALS)
         await RestoreRules(roles={"roles/": token_roles.ROLES}).apply(states.narrow("token/", "auth/token/"))
@@ -172,6 +172,12 @@ class NamespaceContents:
             if tasks.get(key) is None:
                 with tasks.view.transaction() as tx:
                     tasks.put(tx, key, task)
+
+    def _list_returning_tasks(self, tasks: TaskStore, mount: Mount) -> list[str]:
+        rules = self._find_rules(mount) or RestoreRules()
+        current = self._narrow(mount).current
+        keys = tasks.list_keys(mount.accessor)
+        return [key for key in keys if not rules.is_task_outdated(current, *key.split("/", 2)[1:])]
 
     async def _keep_later_policies(self) -> None:
         """Keep the later policies, without which a token would lose its denials."""

@@ -172,3 +172,14 @@ async def test_role_stays_deleted_if_one_of_the_other_kind_has_its_name(node, ea
     await node.restore(archive)
     assert await node.read_report() == {"still_deleted": [f"db/{earlier}/app"], "kept": [f"db/{later}/app"]}
     await create(later)
+
+
+async def test_canceled_root_rotation_stays_canceled_when_a_role_of_the_same_name_returns(node):
+    await connect(node, rotation_period="24h")
+    await import_role(node, "pg")
+    archive = await node.save()
+    await connect(node, disable_automated_rotation=True)
+    await node.delete("db/static-roles/pg")
+    await node.restore(archive)
+    system = node.core.components.router.find("db/").engine.system
+    assert [system.get_task(kind, "pg") is not None for kind in ("rotate-root", "rotate-role")] == [False, True]

@@ -95,3 +95,14 @@ async def test_deleted_set_does_not_replace_a_later_account_whose_entry_has_move
     await node.write("ldap/library/new", service_account_names="desk1")
     await node.restore(archive)
     assert (await node.read_report())["still_deleted"] == [SET]
+
+
+async def test_canceled_root_rotation_stays_canceled_when_a_role_returns(node, tree):
+    await node.write("ldap/config", rotation_period="1h")
+    await create_role(node, "app")
+    archive = await node.save()
+    await node.write("ldap/config", disable_automated_rotation=True)
+    await node.delete("ldap/static-role/app")
+    await node.restore(archive)
+    await advance(node, 3601)
+    assert await tree.accepts("vault", tree.config["bindpass"])

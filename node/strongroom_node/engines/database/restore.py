@@ -6,6 +6,7 @@ A deleted one returns, unless it would rotate the password of a user that a late
 from contextlib import suppress
 from typing import Final
 
+from strongroom_node.engines.database import root
 from strongroom_node.engines.database.address import parse_address
 from strongroom_node.engines.database.records import (
     CONFIGS,
@@ -87,6 +88,7 @@ async def _delete_namesakes_of_static_roles(states: RestoreStates) -> None:
 RESTORE_RULES: Final = RestoreRules(
     roles={"roles/": ROLES},
     leased=(USERS_PREFIX, DELETED_CONFIGS.prefix),
+    cancelable_tasks={root.SCHEDULER.task: CONFIGS},
     merged=(CONFIGS.prefix, STATIC_ROLES.prefix),
     merge=_merge_connections_and_static_roles,
 )

@@ -4,6 +4,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from strongroom_node.engines.ldap import root
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
 from strongroom_node.engines.ldap.library import SCHEDULER
 from strongroom_node.engines.ldap.records import (
@@ -68,6 +69,7 @@ RESTORE_RULES: Final = RestoreRules(
     returning={"config": CONFIG, "static-role/": STATIC_ROLES},
     credentials=(MANAGED_INDEX,),
     leased=(RESERVATION_PREFIX,),
+    cancelable_tasks={root.SCHEDULER.task: CONFIG},
     merged=(LIBRARY_SETS.prefix, ACCOUNTS.prefix),
     merge=_merge_library,
     finish=_schedule_initial_passwords,

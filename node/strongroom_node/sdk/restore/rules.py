@@ -33,6 +33,8 @@ class RestoreRules:
     """Other records that stay as they are, such as revocations and the indexes of `returning`."""
     leased: tuple[str, ...] = ()
     """Directories that stay as they are, and that an erased mount returns without, because its leases have ended."""
+    cancelable_tasks: Mapping[str, Records[Any]] = frozendict()
+    """Task types with their records. The snapshot's task returns only with its record, not if it was canceled."""
     merged: tuple[str, ...] = ()
     """Records that still have the snapshot's values when `merge` is called."""
     merge: Callable[[RestoreStates], Awaitable[None]] | None = None
@@ -52,6 +54,11 @@ class RestoreRules:
         named = (*self.roles.values(), *self.returning.values(), *self.users.values())
         locations = (*self.data, *self.credentials, *self.leased, *self.merged, *(each.prefix for each in named))
         return _build_matcher(locations)(key)
+
+    def is_task_outdated(self, current: StorageView, kind: str, name: str) -> bool:
+        """Return whether a task of the snapshot must not return, because the current state has its record."""
+        records = self.cancelable_tasks.get(kind)
+        return records is not None and records.get(current, name if is_directory(records.prefix) else "") is not None
 
     async def apply(self, states: RestoreStates, *, do_users_return: bool = False) -> None:
         """Copy the current records that stay into the restored state, and report the named ones."""
