@@ -3,6 +3,7 @@
 from base64 import b64encode
 
 import pytest
+import trustme
 from support.harness.clusters.restores import running_restoring_node
 
 from strongroom_node.auth.aws import lists
@@ -215,3 +216,12 @@ async def test_mount_of_an_external_plugin_stays_as_it_is_even_if_it_has_a_built
         assert await node.read_report() == {"unchanged": ["consul/"]}
         view = get_view(node, "consul")
         assert {key: view.get(key) for key in view.walk("")} == {"role/changed": b"2", "role/later": b"2"}
+
+
+async def test_deleted_role_of_the_cert_method_is_named_when_it_returns(root_node):
+    await root_node.write("sys/auth/cert", type="cert")
+    await root_node.write("auth/cert/certs/web", certificate=trustme.CA().cert_pem.bytes().decode())
+    archive = await root_node.save()
+    await root_node.delete("auth/cert/certs/web")
+    await root_node.restore(archive)
+    assert await root_node.read_report() == {"returned_with_credentials": ["auth/cert/certs/web"]}
