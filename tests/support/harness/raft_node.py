@@ -39,6 +39,7 @@ class RaftNode:
         )
         self.store = store
         self.token = self.share = ""
+        self._secrets_mount = "cubbyhole"
 
     @property
     def cluster(self):
@@ -81,13 +82,18 @@ class RaftNode:
         (result,) = checks.describe()["nodes"].values()
         return result["state"]
 
+    async def use_kv(self) -> None:
+        """Let `put` and `get` use a KV mount. A restore leaves the cubbyhole as it is, like its token."""
+        await self.request("update", "sys/mounts/data", type="kv")
+        self._secrets_mount = "data"
+
     async def put(self, name: str, value: str) -> None:
-        await self.request("update", f"cubbyhole/{name}", value=value)
+        await self.request("update", f"{self._secrets_mount}/{name}", value=value)
 
     async def get(self, name: str) -> str | None:
         error = None
         try:
-            response = await self.request("read", f"cubbyhole/{name}")
+            response = await self.request("read", f"{self._secrets_mount}/{name}")
         except RequestError as refused:
             error = refused
         if error is not None:

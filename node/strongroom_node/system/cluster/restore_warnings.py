@@ -55,12 +55,12 @@ async def read_modes(core: Core) -> ClusterModes:
     )
 
 
-def describe_changes(before: ClusterModes | None, after: ClusterModes) -> Iterator[str]:
-    """Yield a sentence for each mode that the restore has changed, and for a hold that remains."""
+def describe_changes(before: ClusterModes | None, after: ClusterModes, *, is_ancestor: bool) -> Iterator[str]:
+    """Yield a sentence for each mode that the restore has changed, and for the hold of an ancestor."""
     if before is None:
         yield "A record was corrupt, so changes to audit devices, schedules, locks, sync and the hold are not listed."
         before = after
-    if after.is_on_hold:
+    if after.is_on_hold and is_ancestor:
         subject = (
             "The cluster is still on hold, so it"
             if before.is_on_hold

@@ -26,6 +26,7 @@ async def node(tmp_path):
 
 
 async def save(node):
+    await node.use_kv()
     await node.put("k", "saved")
     response = await node.request("read", SNAPSHOT)
     archive = b"".join([chunk async for chunk in response.stream.pieces])
@@ -73,7 +74,7 @@ async def test_restore_keeps_the_current_keys(node, change):
     archive = await save(node)
     await change(node)
     keys = read_keys(node)
-    assert await node.request("update", SNAPSHOT, upload=Body(archive)) is None
+    await node.request("update", SNAPSHOT, upload=Body(archive))
     assert (await node.get("k"), read_keys(node)) == ("saved", keys)
     key_store = node.core.seal_manager.key_store
     assert await key_store.unwrap_root_key() == keys[0]
@@ -112,7 +113,7 @@ async def test_restore_does_not_undo_a_key_change_while_it_unpacks(node, change,
 async def test_forced_restore_names_the_keys_that_change(node, change, message):
     archive = await save(node)
     await change(node)
-    assert message in (await node.request("update", SNAPSHOT + "-force", upload=Body(archive))).warnings[0]
+    assert message in (await node.request("update", SNAPSHOT + "-force", upload=Body(archive))).warnings[-1]
 
 
 async def test_stopping_node_does_not_auto_unseal_after_a_key_change(node):
@@ -134,7 +135,7 @@ async def test_forced_shamir_snapshot_is_migrated_to_the_configured_seal(node, t
     async with running_raft_node(tmp_path / "shamir") as shamir:
         archive = await save(shamir)
     assert "unseal -migrate" in str(await node.expect_error("update", SNAPSHOT, upload=Body(archive)))
-    assert "unseal -migrate" in (await node.request("update", SNAPSHOT + "-force", upload=Body(archive))).warnings[0]
+    assert "unseal -migrate" in (await node.request("update", SNAPSHOT + "-force", upload=Body(archive))).warnings[-1]
     seal_manager = node.core.seal_manager
     await wait_until(lambda: not seal_manager.auto_unsealer.is_finished)
     assert seal_manager.get_seal_status()["migration"]

@@ -30,6 +30,7 @@ from strongroom_node.sdk.errors import (
     Unavailable,
 )
 from strongroom_node.seals.registry import create_seal
+from strongroom_node.system.cluster.restore_warnings import FOREIGN_SNAPSHOT_WARNING
 
 pytestmark = pytest.mark.integration
 
@@ -39,6 +40,7 @@ SNAPSHOT = "sys/storage/raft/snapshot"
 @pytest.fixture
 async def node(tmp_path):
     async with running_raft_node(tmp_path / "n0") as raft_node:
+        await raft_node.use_kv()
         await raft_node.put("k", "saved")
         yield raft_node
 
@@ -67,7 +69,7 @@ async def wait_for_cleanup(node) -> None:
 
 
 async def test_restore_replaces_the_state_and_deletes_its_files(node, archive):
-    assert await node.request("update", SNAPSHOT, upload=Body(archive)) is None
+    assert (await node.request("update", SNAPSHOT, upload=Body(archive))).raw.status == 204
     assert await node.get("k") == "saved"
     await wait_for_cleanup(node)
     assert not node.cluster.restorer.is_busy
@@ -94,8 +96,8 @@ async def test_exact_restore_warns_of_changes_to_audit_devices_namespace_locks_a
         " declared: main/. Namespaces that are no longer locked: locked/."
     )
     assert await restore_and_get_warning(node, later) == (
-        "Secret sync is now disabled (sys/sync/config). Audit devices that are enabled again: main/. Namespaces that"
-        " are locked again: locked/."
+        f"{FOREIGN_SNAPSHOT_WARNING} Secret sync is now disabled (sys/sync/config). Audit devices that are enabled"
+        " again: main/. Namespaces that are locked again: locked/."
     )
 
 
@@ -324,7 +326,7 @@ async def test_cached_objects_of_the_previous_state_are_never_served(node):
     await node.request("update", "sys/policies/acl/p", policy='path "b" { capabilities = ["deny"] }')
     second = await save_snapshot(node)
     for archive, path in ((first, '"a"'), (second, '"b"'), (first, '"a"'), (initial, None)):
-        await node.request("update", SNAPSHOT, upload=Body(archive))
+        await node.request("update", SNAPSHOT, upload=Body(archive), exact=path is None)
         if path is None:
             assert (await node.expect_error("read", "sys/policies/acl/p")) is not None
         else:
@@ -397,6 +399,7 @@ async def test_ticks_do_not_inherit_the_context_of_the_write_that_resumes_them(t
 async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
     """Tasks that the restore request starts must not inherit its `RequestWrites`, which end with the request."""
     async with running_raft_node(tmp_path / "n0", seal=seal()) as node:
+        await node.use_kv()
         await node.put("k", "saved")
         archive, token = await save_snapshot(node), node.token
     async with running_raft_node(tmp_path / "n1", seal=seal()) as node:
@@ -411,6 +414,7 @@ async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
 async def test_snapshot_of_another_cluster_needs_force_even_if_the_seal_unwraps_its_root_key(tmp_path):
     kms = FakeKMS("key")
     async with running_raft_node(tmp_path / "n0", seal=kms.seal()) as node:
+        await node.use_kv()
         await node.put("k", "saved")
         archive = await save_snapshot(node)
         token = node.token
@@ -427,6 +431,7 @@ async def test_snapshot_of_another_cluster_needs_force_even_if_the_seal_unwraps_
 async def test_own_snapshot_from_before_a_rekey_needs_no_force_and_one_of_several_seals(tmp_path):
     main = FakeKMS("main")
     async with running_raft_node(tmp_path, seal=combine_seals(main, FakeKMS("other"))) as node:
+        await node.use_kv()
         await node.put("k", "saved")
         archive = await save_snapshot(node)
         await node.put("k", "later")
@@ -470,7 +475,7 @@ async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in
     barrier.in_flight.values[restoring.SITE_STATE_KEY] = b""
     try:
         with pytest.raises(Unavailable, match="replication state is being changed"):
-            await restorer._restore(SimpleNamespace(unlink=dict), is_forced=True, amend=None)
+            await restorer._restore(SimpleNamespace(unlink=dict), is_forced=True, amend=None, is_dry_run=False)
     finally:
         restorer.close()
 
