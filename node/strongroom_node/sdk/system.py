@@ -186,8 +186,11 @@ class SystemView(Protocol):
     def _list_views_of_type(self) -> list[StorageView]:
         """Return the storage of the namespace's mounts of this type, also of those in the trash. Not for plugins."""
 
-    def queue_sync(self, tx: Transaction, path: str) -> None:
-        """Queue a changed secret for its sync destinations, if it has any, in the transaction that changes it."""
+    def queue_sync(self, tx: Transaction, path: str, *, recoverable_until: float | None = None) -> None:
+        """Queue a changed secret for its sync destinations, if it has any, in the transaction that changes it.
+
+        For a removal or an erasure, `recoverable_until` is the Unix time until which it can be undone, or 0.
+        """
 
     def api_address(self) -> str:
         """Return the URL at which clients reach this node, without a path. It differs between nodes."""

@@ -4,11 +4,15 @@ The IAM policy in Vault's documentation allows no reads, so the ARN from `Create
 suffix distinguishes a secret from a later one with the same name. If that response is lost, the call is repeated with
 the same idempotency token and value, and returns the ARN again. The ARN, and the token and value of an unconfirmed
 call, are stored in the secret's `ProviderState`.
+
+A secret in its recovery window is unreadable, but blocks its name. `put` learns of the window from AWS' error instead
+of stored state, which a lost response or a restored snapshot would make wrong.
 """
 
 import os
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from strongroom_client.common.aws_signature import AWSKeys
@@ -29,6 +33,8 @@ _NOT_FOUND_CODE: Final = "ResourceNotFoundException"
 _INVALID_CREDENTIALS_CODES: Final = frozenset(
     {"UnrecognizedClientException", "InvalidSignatureException", "InvalidClientTokenId", "ExpiredTokenException"}
 )
+_PENDING_DELETION_REASON: Final = re.compile(r"(?:scheduled|marked) for deletion|(?:marked|was) deleted")
+"""AWS has no error code for a pending deletion, and words the message differently for each action."""
 _INVALID_TAG_CHARACTERS: Final = re.compile(r"[^\w .:/=+@-]")
 
 
@@ -77,30 +83,35 @@ class SecretsManager:
 
         Updates use `UpdateSecret`, because the IAM policy in Vault's documentation does not allow `PutSecretValue`.
         """
-        if provider_state.get("arn"):
-            try:
-                return await self._update(value, provider_state)
-            except aws.AWSErrorResponse as error:
-                if error.code != _NOT_FOUND_CODE:
-                    raise _translate_error(error) from error
-            await provider_state.save(arn="", tags="")
         try:
-            if await self._create(name, value, provider_state) != value:
-                await self._update(value, provider_state)
+            if provider_state.get("arn") and await self._update_or_restore(value, provider_state):
+                return
+            is_written = await self._create(name, value, provider_state) == value
+            if not is_written and not await self._update_or_restore(value, provider_state):
+                await self._create(name, value, provider_state)
         except aws.AWSErrorResponse as error:
             raise _translate_error(error) from error
-        return None
 
-    async def delete(self, name: str, provider_state: ProviderState) -> None:
-        """Delete a secret immediately, because a recovery window would block the reuse of its name."""
+    async def delete(self, name: str, provider_state: ProviderState, *, is_recoverable: bool) -> bool:
+        """Delete a secret, with AWS' default recovery window of 30 days if `is_recoverable`.
+
+        A policy may deny either kind of deletion. The other kind is used then, so that the secret is never readable.
+        """
         try:
             if provider_state.get("token"):
                 await self._create(name, "", provider_state)
-            if provider_state.get("arn"):
-                await self._call("DeleteSecret", SecretId=provider_state.get("arn"), ForceDeleteWithoutRecovery=True)
+            if not (arn := provider_state.get("arn")):
+                return False
+            try:
+                return await self._delete(arn, has_window=is_recoverable)
+            except aws.AWSErrorResponse as error:
+                if not _is_denied(error):
+                    raise
+            return await self._delete(arn, has_window=not is_recoverable)
         except aws.AWSErrorResponse as error:
-            if error.code != _NOT_FOUND_CODE and not _is_name_being_deleted(error):
+            if error.code != _NOT_FOUND_CODE and not _is_pending_deletion(error):
                 raise _translate_error(error) from error
+            return error.code != _NOT_FOUND_CODE and bool(provider_state.get("arn"))
 
     async def close(self) -> None:
         """Close the connections."""
@@ -118,6 +129,10 @@ class SecretsManager:
             already_exists = error.code == "ResourceExistsException"
             if not is_retry:
                 await provider_state.save(token="", value="")
+            if _is_pending_deletion(error):
+                with suppress(ForeignSecret, aws.AWSErrorResponse):  # AWS' error says why the name is taken
+                    await provider_state.save(arn=await self._find_own_arn(name), token="", value="")
+                    return None
             if not already_exists:
                 raise
             await provider_state.save(arn=await self._find_own_arn(name), token="", value="")
@@ -135,13 +150,48 @@ class SecretsManager:
         try:
             description = await self._call("DescribeSecret", SecretId=name)
         except aws.AWSErrorResponse as error:
-            if not error.code.startswith("AccessDenied"):
+            if not _is_denied(error):
                 raise
             hint = "delete it in AWS, or allow secretsmanager:DescribeSecret if this destination created it"
             raise ForeignSecret(name, hint) from error
         if self._owner_tag not in (description.get("Tags") or ()):
             raise ForeignSecret(name)
         return _read_arn(description)
+
+    async def _delete(self, arn: str, *, has_window: bool) -> bool:
+        await self._call("DeleteSecret", SecretId=arn, **({} if has_window else {"ForceDeleteWithoutRecovery": True}))
+        return has_window
+
+    async def _update_or_restore(self, value: str, provider_state: ProviderState) -> bool:
+        """Update the secret, also in its recovery window. Return False, and drop its ARN, if it has to be created."""
+        try:
+            try:
+                await self._update(value, provider_state)
+            except aws.AWSErrorResponse as error:
+                if not _is_pending_deletion(error):
+                    raise
+                await self._restore_or_erase(provider_state)
+                if provider_state.get("arn"):
+                    await self._update(value, provider_state)
+        except aws.AWSErrorResponse as error:
+            if error.code != _NOT_FOUND_CODE:
+                raise
+            await provider_state.save(arn="", tags="")
+        return bool(provider_state.get("arn"))
+
+    async def _restore_or_erase(self, provider_state: ProviderState) -> None:
+        """End the secret's recovery window. The IAM policy in Vault's documentation does not allow `RestoreSecret`."""
+        arn = provider_state.get("arn")
+        try:
+            await self._call("RestoreSecret", SecretId=arn)
+        except aws.AWSErrorResponse as restore_error:
+            if not _is_denied(restore_error):
+                raise
+            try:
+                await self._delete(arn, has_window=False)
+            except aws.AWSErrorResponse as error:
+                raise (restore_error if _is_denied(error) else error) from None
+            await provider_state.save(arn="", tags="")
 
     async def _update(self, value: str, provider_state: ProviderState) -> None:
         arn = provider_state.get("arn")
@@ -182,9 +232,13 @@ class SecretsManager:
         return self._session[1]
 
 
-def _is_name_being_deleted(error: aws.AWSErrorResponse) -> bool:
-    """Return whether `CreateSecret` failed because a secret of that name is pending deletion (up to 30 days)."""
-    return error.code == "InvalidRequestException" and "already scheduled for deletion" in error.reason
+def _is_pending_deletion(error: aws.AWSErrorResponse) -> bool:
+    """Return whether a call failed because the secret is in its recovery window, or is still being erased."""
+    return error.code == "InvalidRequestException" and _PENDING_DELETION_REASON.search(error.reason) is not None
+
+
+def _is_denied(error: aws.AWSErrorResponse) -> bool:
+    return error.code.startswith("AccessDenied")
 
 
 def _normalize_tag(text: str) -> str:

@@ -64,7 +64,7 @@ class KeyVaultSecrets:
             await self._azure.call_key_vault("POST", url, operation="recover a deleted secret")
             await retry(write, is_pending=lambda error: error.status == 409)
 
-    async def delete(self, name: str, _provider_state: ProviderState) -> None:
+    async def delete(self, name: str, _provider_state: ProviderState, *, is_recoverable: bool) -> bool:  # noqa: ARG002
         """Soft-delete a secret. The key vault purges it after its retention period."""
         try:
             if await self._has_own_secret("secrets", name):
@@ -72,6 +72,7 @@ class KeyVaultSecrets:
         except CloudError as error:
             if error.status != 404:
                 raise
+        return False
 
     async def close(self) -> None:
         """Close the connections."""

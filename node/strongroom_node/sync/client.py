@@ -64,8 +64,11 @@ class DestinationClient(Protocol):
     async def put(self, name: str, value: str, provider_state: ProviderState) -> None:
         """Create a secret, or make `value` its current version."""
 
-    async def delete(self, name: str, provider_state: ProviderState) -> None:
-        """Delete a secret, if it exists."""
+    async def delete(self, name: str, provider_state: ProviderState, *, is_recoverable: bool) -> bool:
+        """Make a secret unreadable, if it exists. `is_recoverable` says that Strongroom can undo the deletion.
+
+        Return whether the secret is in a recovery window, so that a later `put` or `delete` needs `provider_state`.
+        """
 
     async def close(self) -> None:
         """Close the connections."""

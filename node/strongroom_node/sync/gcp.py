@@ -112,7 +112,7 @@ class SecretManager:
             await self._destroy_version(name, str(stale_version), {})
         await provider_state.save(oldest=number)
 
-    async def delete(self, name: str, provider_state: ProviderState) -> None:
+    async def delete(self, name: str, provider_state: ProviderState, *, is_recoverable: bool) -> bool:  # noqa: ARG002
         """Delete a secret with all its versions."""
         try:
             if await self._verify_ownership(name, provider_state):
@@ -121,6 +121,7 @@ class SecretManager:
         except CloudError as error:
             if error.status != 404:
                 raise
+        return False
 
     async def close(self) -> None:
         """Close the connections."""

@@ -85,6 +85,8 @@ class Association(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """Whether a call to the cloud may be in flight. It stays set after a timeout or a failover."""
     resend_at: float = 0.0
     """When to send the secret again, because a call with an unknown outcome may have been applied after a later one."""
+    recoverable_until: float = 0.0
+    """Until when the latest removal of the secret from its path, to the trash or by a move, can be undone."""
 
 
 class SyncedSecret(msgspec.Struct, frozen=True, kw_only=True):

@@ -34,6 +34,12 @@ PREFIX: Final = "sync/"
 TASK_KIND: Final = "sync"
 BATCH_SIZE: Final = 32
 """How many associations one transaction queues, which takes about 3 ms."""
+RECOVERABLE_SUFFIX: Final = " (deleted)"
+"""Ends the claimed name of a remote secret that is in its recovery window. No destination allows a space in a name.
+
+The name itself is then free for another secret. Release 0.10.0 takes such a claim for an obsolete name, and erases its
+remote secret, so a rollback blocks no name either.
+"""
 
 _encode: Final = msgpack.Encoder().encode
 _decode_config: Final = msgpack.Decoder(SyncConfig).decode
@@ -185,10 +191,31 @@ class SyncStore:
             raise BadRequest(f'another secret is already synced as "{name}"; change secret_name_template')
         return remote
 
+    def release_name(self, tx: Transaction, key: str, name: str, *, renamed_to: str = "") -> None:
+        """Take a claimed name from its association, if it is claimed. With `renamed_to`, the claim gets that name."""
+        remote = self.get_remote_secret(key, name, tx)
+        if remote is None or (association := self.get_association(key, remote.secret_id, tx)) is None:
+            return
+        remote_names = dict(association.remote_names)
+        secret_key = remote_names.pop(name, "")
+        self.put_remote_secret(tx, key, name, None)
+        if renamed_to:
+            remote_names[renamed_to] = secret_key
+            self.put_remote_secret(tx, key, renamed_to, remote)
+        self.put_association(tx, key, remote.secret_id, replace(association, remote_names=remote_names))
+
     # --- the queue
 
-    def enqueue(self, tx: Transaction, key: str, secret_id: str, *, is_forced: bool = False) -> None:
-        """Make an association due now, if it exists."""
+    def enqueue(
+        self,
+        tx: Transaction,
+        key: str,
+        secret_id: str,
+        *,
+        is_forced: bool = False,
+        recoverable_until: float | None = None,
+    ) -> None:
+        """Make an association due now, if it exists. None keeps its `recoverable_until`."""
         association, now = self.get_association(key, secret_id, tx), self._now()
         if association is None:
             return
@@ -201,15 +228,16 @@ class SyncStore:
             due_at=min(association.due_at or now, now),
             change_count=association.change_count + 1,
             is_forced=association.is_forced or is_forced,
+            recoverable_until=association.recoverable_until if recoverable_until is None else recoverable_until,
         )
         self.put_association(tx, key, secret_id, association)
         self.schedule_task(tx, key)
 
-    def enqueue_secret(self, tx: Transaction, secret_id: str) -> None:
+    def enqueue_secret(self, tx: Transaction, secret_id: str, *, recoverable_until: float | None = None) -> None:
         """Make all associations of a KV secret due now."""
         secret = self.get_secret(secret_id, tx)
         for key in secret.destinations if secret else ():
-            self.enqueue(tx, key, secret_id)
+            self.enqueue(tx, key, secret_id, recoverable_until=recoverable_until)
 
     async def enqueue_mount(self, accessor: str) -> None:
         """Make all associations of a mount due now, in several transactions."""

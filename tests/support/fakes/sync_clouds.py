@@ -31,6 +31,10 @@ class FakeAWS(FakeCloud):
         self.arns = {}
         self.names_being_deleted = set()
         """Names that a recovery window, or the background task of a forced deletion, still holds."""
+        self.recoverable_names = set()
+        """Names of the secrets that are in their recovery window."""
+        self.denied_deletions = set()
+        """The values of the condition key `secretsmanager:ForceDeleteWithoutRecovery` that a policy denies."""
         self._moto = moto
         self._creations = {}
 
@@ -47,14 +51,18 @@ class FakeAWS(FakeCloud):
         if request.host.startswith("sts."):
             return self._send(request.headers, request.body)
         action, call = request.path[1:], request.json
-        if not any(fnmatchcase(action, pattern) for pattern in self.allowed):
+        is_forced = call.get("ForceDeleteWithoutRecovery", False)
+        is_denied = action == "DeleteSecret" and is_forced in self.denied_deletions
+        if is_denied or not any(fnmatchcase(action, pattern) for pattern in self.allowed):
             return CloudResponse(400, {"__type": "AccessDeniedException", "Message": f"not authorized: {action}"})
         if call.get("SecretId", "").startswith("arn:") and call["SecretId"] not in self.arns.values():
+            if is_forced:
+                return CloudResponse(200, {"ARN": call["SecretId"]})
             return CloudResponse(400, {"__type": "ResourceNotFoundException", "Message": "no such secret"})
         if "SecretString" in call:
             assert 0 < len(call["SecretString"].encode()) <= 64 << 10
             assert 32 <= len(call["ClientRequestToken"]) <= 64
-        if action == "CreateSecret" and call["Name"] in self.names_being_deleted:
+        if action == "CreateSecret" and call["Name"] in self.names_being_deleted | self.recoverable_names:
             message = "You can't create this secret because a secret with this name is already scheduled for deletion."
             return CloudResponse(400, {"__type": "InvalidRequestException", "Message": message})
         creation = (call.get("Name"), call.get("ClientRequestToken"), call.get("SecretString"))
@@ -76,9 +84,13 @@ class FakeAWS(FakeCloud):
         response.body = json.loads(response.body or b"{}")
         if response.status == 200 and action == "CreateSecret":
             self.arns[parameters["Name"]] = response.body["ARN"]
-        if response.status == 200 and action == "DeleteSecret":
-            assert parameters["ForceDeleteWithoutRecovery"]
-            self.arns = {name: arn for name, arn in self.arns.items() if parameters["SecretId"] not in {name, arn}}
+        if response.status == 200 and action in {"DeleteSecret", "RestoreSecret"}:
+            names = {name for name, arn in self.arns.items() if parameters["SecretId"] in {name, arn}}
+            self.recoverable_names -= names
+            if parameters.get("ForceDeleteWithoutRecovery"):
+                self.arns = {name: arn for name, arn in self.arns.items() if name not in names}
+            elif action == "DeleteSecret":
+                self.recoverable_names |= names
         return response
 
     def _send(self, headers, body):
@@ -99,10 +111,10 @@ class AWSStore:
         self.settings = {"access_key_id": "AKIAIOSFODNN7EXAMPLE", "secret_access_key": "wJalr/K7M", "region": REGION}
 
     def read_values(self):
-        """Return the current value of each secret."""
+        """Return the current value of each secret that can be read."""
         with self.cloud.lock:
             responses = {name: self.cloud.call("GetSecretValue", SecretId=name) for name in self.cloud.arns}
-        return {name: response.body["SecretString"] for name, response in responses.items()}
+        return {name: one.body["SecretString"] for name, one in responses.items() if one.status == 200}
 
     def read_tags(self, name):
         return {tag["Key"]: tag["Value"] for tag in self.cloud.call("DescribeSecret", SecretId=name).body["Tags"]}

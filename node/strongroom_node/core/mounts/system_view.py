@@ -247,9 +247,10 @@ class MountSystemView:
             if mount.type == self._mount.type and not mount.is_external
         ]
 
-    def queue_sync(self, tx: Transaction, path: str) -> None:
+    def queue_sync(self, tx: Transaction, path: str, *, recoverable_until: float | None = None) -> None:
         """Queue a changed secret for its sync destinations."""
-        self._services.sync.enqueue_secret(tx, build_secret_id(self._mount.accessor, path))
+        secret_id = build_secret_id(self._mount.accessor, path)
+        self._services.sync.enqueue_secret(tx, secret_id, recoverable_until=recoverable_until)
 
     def api_address(self) -> str:
         """Return the URL at which clients reach this node."""

@@ -119,6 +119,11 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
         index = number - self.current_version + len(self.versions) - 1
         return self.versions[index] if 0 <= index < len(self.versions) else None
 
+    def is_version_stored(self, number: int) -> bool:
+        """Return whether a version has data: it is retained, and not destroyed."""
+        version = self.get_version(number)
+        return version is not None and not version.destroyed
+
     def list_stored_versions(self) -> list[int]:
         """Return the numbers of the versions that have data: all that are not destroyed."""
         return [number for number, version in enumerate(self.versions, self.first_version) if not version.destroyed]

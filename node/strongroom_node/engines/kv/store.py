@@ -59,7 +59,8 @@ def store_secret(
     if sync_filter:
         checksum = crc32(path.encode())
         if sync_filter[checksum % SYNC_FILTER_BYTES] & 1 << (checksum >> 29):
-            engine.system.queue_sync(tx, path)
+            recoverable_until = _compute_undo_deadline(engine, load_secret(tx, path)) if secret is None else None
+            engine.system.queue_sync(tx, path, recoverable_until=recoverable_until)
     if engine.system.events.is_enabled and operation:
         if secret is None:
             emit_secret_removal(engine, tx, path)
@@ -76,6 +77,13 @@ def store_secret(
     for version_number, body in bodies:
         tx.put(build_data_key(secret, version_number), body)
     tx.put_cached(METADATA + path, record.encode(secret), record.decode_secret, secret)
+
+
+def _compute_undo_deadline(engine: KVEngine, removed: SecretMetadata | None) -> float:
+    """Return until when an undo can return the current version of a secret that is removed now, or 0."""
+    window_seconds = engine.system.undo_window()
+    has_data = removed is not None and removed.is_version_stored(removed.current_version)
+    return engine.system.now() + window_seconds if has_data and window_seconds > 0 else 0.0
 
 
 def enable_sync_for_path(tx: Transaction, path: str) -> None:

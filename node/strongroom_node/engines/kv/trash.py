@@ -88,7 +88,11 @@ async def erase_entries(engine: KVEngine, keys: Iterable[str]) -> int:
             while remaining_keys and key_count < PURGE_KEYS_MAX:
                 key = remaining_keys.popleft()
                 packed = tx.get(key)  # None if a restore is in flight
-                data_keys = [] if packed is None else list_data_keys(decode_trashed(packed).secret)
+                trashed = None if packed is None else decode_trashed(packed)
+                data_keys = [] if trashed is None else list_data_keys(trashed.secret)
+                # Sync follows an expiry by itself. Its copy may belong to a later entry of the path, which stays.
+                if trashed is not None and _parse_expiry(key.removeprefix(TRASH)) > engine.now():
+                    engine.system.queue_sync(tx, trashed.path, recoverable_until=0.0)
                 for each in (key, *data_keys):
                     tx.delete(each)
                 key_count += 1 + len(data_keys)

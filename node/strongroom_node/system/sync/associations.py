@@ -24,7 +24,7 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sync.copies import plan_remote_secrets, select_template
 from strongroom_node.sync.destination_types import DESTINATION_TYPES, DestinationType
 from strongroom_node.sync.records import Association, SyncStatus
-from strongroom_node.sync.store import SyncStore, build_secret_id
+from strongroom_node.sync.store import RECOVERABLE_SUFFIX, SyncStore, build_secret_id
 from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVLocation, load_caller
 from strongroom_node.system.self_service import deny_request
 from strongroom_node.system.sync.delivery import read_current_version
@@ -97,7 +97,8 @@ def _describe_association(components: Components, association: Association) -> d
         **_describe_status(association),
     }
     entries = {}
-    for name, sub_key in association.remote_names.items() or [("", "")]:
+    names = [(name, key) for name, key in association.remote_names.items() if not name.endswith(RECOVERABLE_SUFFIX)]
+    for name, sub_key in names or [("", "")]:
         entry = shared_fields | ({"external_name": name} if name else {}) | ({"sub_key": sub_key} if sub_key else {})
         entries[f"{association.accessor}/{association.path}" + (f"/{sub_key}" if sub_key else "")] = entry
     return entries

@@ -4,6 +4,9 @@
 2. Claim those names: record that this association owns them. The commit also confirms that this node is still active.
 3. Write the values that differ, and delete the names that are no longer needed.
 4. Commit the status. An association that has changed since step 1 stays queued.
+
+A deletion that Strongroom can undo gets a recovery window, if the destination has one. The claim then stays, under a
+name with `RECOVERABLE_SUFFIX`, until its copy is restored or erased.
 """
 
 import asyncio
@@ -27,10 +30,10 @@ from strongroom_node.sdk.errors import (
 )
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sync.client import DestinationClient, ForeignSecret, ProviderState
-from strongroom_node.sync.copies import SecretCopy, plan_remote_secrets
+from strongroom_node.sync.copies import KEYS_MAX, SecretCopy, plan_remote_secrets
 from strongroom_node.sync.network import require_allowed_address
-from strongroom_node.sync.records import Association, Destination, SyncStatus
-from strongroom_node.sync.store import compute_digest
+from strongroom_node.sync.records import SECRET_KEY, Association, Destination, SyncStatus
+from strongroom_node.sync.store import RECOVERABLE_SUFFIX, compute_digest
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -44,6 +47,8 @@ A destination cannot detect that a call is delayed or comes from a former leader
 five minutes, so such a call cannot take effect there after this delay.
 """
 ERROR_CHARACTERS_MAX: Final = 1024
+REMOTE_NAMES_MAX: Final = 2 * KEYS_MAX
+"""Above this many names in an association, the copies of removed keys are erased. One version may replace every key."""
 
 _log = structlog.get_logger("sync")
 
@@ -107,7 +112,11 @@ class Delivery:
         self._is_removed = False
         self._should_retry = True
         self._next_change_time = 0.0
-        """When the secret next changes without a write: its version is deleted, or its disabled mount is purged."""
+        """When the secret next changes without a write: its version is deleted, or its trash entry expires."""
+        self._is_deletion_recoverable = False
+        """Whether the secret is deleted, and an undo can return it."""
+        self._has_previous_version = False
+        """Whether the secret is readable, and a rollback can return a key that its current version lacks."""
 
     async def run(self) -> None:
         """Deliver the association and store the outcome. Raises only if this node can no longer write."""
@@ -137,13 +146,22 @@ class Delivery:
                 (entry.expires_at for entry in trashed if entry.mount.accessor == association.accessor), 0.0
             )
             self._is_removed = not self._next_change_time
+            self._is_deletion_recoverable = not self._is_removed
             return {}
         engine = components.router.get_route(mount).engine
         if mount.tainted or not isinstance(engine, KVEngine):
             raise Unavailable("the mount is being disabled or moved")
         body, self._next_change_time = read_current_version(engine, association.path)
-        if body is None:
+        secret = engine.get_secret(association.path)
+        if secret is None or not secret.versions:
+            if association.recoverable_until > components.now() + 0.001:  # the queue's tolerance for due times
+                self._is_deletion_recoverable = True
+                self._next_change_time = association.recoverable_until
             return {}
+        if body is None:
+            self._is_deletion_recoverable = secret.is_version_stored(secret.current_version)
+            return {}
+        self._has_previous_version = secret.is_version_stored(secret.current_version - 1)
         try:
             return await components.engine_pool.run(
                 plan_remote_secrets, self._destination, association, components.namespace, body
@@ -151,6 +169,20 @@ class Delivery:
         except BadRequest:
             self._should_retry = False  # a retry cannot succeed, and a change queues the association again
             raise
+
+    def _list_obsolete_names(self, association: Association, copies: dict[str, SecretCopy]) -> dict[str, bool]:
+        """Return the claimed names that need no copy, each with whether Strongroom can undo the copy's deletion."""
+        current_keys = {"", *(copy.key for copy in copies.values())}  # "" is the copy of the whole secret
+        may_roll_back = (
+            self._has_previous_version
+            and association.granularity == SECRET_KEY
+            and len(association.remote_names.keys() | copies.keys()) <= REMOTE_NAMES_MAX
+        )
+        return {
+            name: self._is_deletion_recoverable or (may_roll_back and key not in current_keys)
+            for name, key in association.remote_names.items()
+            if name.removesuffix(RECOVERABLE_SUFFIX) not in copies
+        }
 
     async def _send(self, copies: dict[str, SecretCopy]) -> None:
         tags = sorted(self._destination.tags.items())
@@ -163,10 +195,11 @@ class Delivery:
         for name in (*outdated, *obsolete):
             try:
                 if name in copies:
+                    await self._reclaim_name(client, name)
                     await client.put(name, copies[name].value, self._load_provider_state(name))
                     await self._update_remote(name, digest=digests[name])
                 else:
-                    await self._delete(client, name)
+                    await self._delete(client, name, is_recoverable=obsolete[name])
             except Unavailable, SystemRejected:
                 raise
             except RequestError as error:  # one rejected key must not block the others
@@ -174,20 +207,27 @@ class Delivery:
         if rejection is not None:
             raise rejection
 
-    async def _claim_names(self, copies: dict[str, SecretCopy], digests: dict[str, str]) -> tuple[list[str], list[str]]:
-        """Commit the claims to the remote names. Return the names to write, and those to delete."""
+    async def _claim_names(
+        self, copies: dict[str, SecretCopy], digests: dict[str, str]
+    ) -> tuple[list[str], dict[str, bool]]:
+        """Commit the claims to the remote names. Return the names to write, and the obsolete ones to delete."""
         store, key, outdated = self._store, self._destination_key, []
         with store.view.transaction() as tx:
             association = store.get_association(key, self._secret_id, tx)
             if association is None:
-                return [], []
+                return [], {}
             is_resend = 0 < association.resend_at <= self._components.now() + 0.001
+            is_repeated = association.is_forced or is_resend
             for name in copies:
                 remote = store.claim_name(tx, key, name, self._secret_id)
-                if remote.digest != digests[name] or association.is_forced or is_resend:
+                if remote.digest != digests[name] or is_repeated:
                     store.put_remote_secret(tx, key, name, replace(remote, digest=""))
                     outdated.append(name)
-            obsolete = [name for name in association.remote_names if name not in copies]
+            obsolete = {
+                name: is_recoverable
+                for name, is_recoverable in self._list_obsolete_names(association, copies).items()
+                if is_repeated or not (is_recoverable and name.endswith(RECOVERABLE_SUFFIX))
+            }
             for name in obsolete:
                 store.put_remote_secret(
                     tx, key, name, replace(store.claim_name(tx, key, name, self._secret_id), digest="")
@@ -217,20 +257,34 @@ class Delivery:
                 self._store.put_remote_secret(tx, self._destination_key, name, replace(remote, **changes))
         await tx.commit()
 
-    async def _delete(self, client: DestinationClient, name: str) -> None:
+    async def _reclaim_name(self, client: DestinationClient, name: str) -> None:
+        """Take over a recoverable copy that has this name, so that `put` restores it.
+
+        The copy of another secret is erased instead, if the cloud allows it: its versions and grants are not ours.
+        """
+        store, key, deleted_name = self._store, self._destination_key, name + RECOVERABLE_SUFFIX
+        deleted = store.get_remote_secret(key, deleted_name)
+        if deleted is None:
+            return
+        is_kept = deleted.secret_id == self._secret_id or await client.delete(
+            name, self._load_provider_state(deleted_name), is_recoverable=False
+        )
+        with store.view.transaction() as tx:
+            store.release_name(tx, key, deleted_name)
+            remote = store.claim_name(tx, key, name, self._secret_id)
+            if is_kept and not remote.provider_state:  # 0.10.0 may have created a newer copy
+                store.put_remote_secret(tx, key, name, replace(remote, provider_state=deleted.provider_state))
+        await tx.commit()
+
+    async def _delete(self, client: DestinationClient, claimed_name: str, *, is_recoverable: bool) -> None:
+        name, is_kept = claimed_name.removesuffix(RECOVERABLE_SUFFIX), False
         try:
-            await client.delete(name, self._load_provider_state(name))
+            is_kept = await client.delete(name, self._load_provider_state(claimed_name), is_recoverable=is_recoverable)
         except ForeignSecret:
             _log.warning("remote secret has another owner; not deleted", destination=self._destination_key, name=name)
         with self._store.view.transaction() as tx:
-            if (association := self._store.get_association(self._destination_key, self._secret_id, tx)) is not None:
-                remote_names = {
-                    other_name: key for other_name, key in association.remote_names.items() if other_name != name
-                }
-                self._store.put_association(
-                    tx, self._destination_key, self._secret_id, replace(association, remote_names=remote_names)
-                )
-                self._store.put_remote_secret(tx, self._destination_key, name, None)
+            renamed_to = name + RECOVERABLE_SUFFIX if is_kept else ""
+            self._store.release_name(tx, self._destination_key, claimed_name, renamed_to=renamed_to)
         await tx.commit()
 
     async def _store_success(self, original: Association, status: SyncStatus) -> None:

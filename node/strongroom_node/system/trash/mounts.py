@@ -91,7 +91,9 @@ def require_remount(caller: KVCaller, source: str, target: str) -> None:
 
 async def erase_mount(engine: SystemEngine, request: Request, *, is_auth: bool) -> None:
     """Erase a disabled mount's data before its `undo_window` expires."""
-    await engine.components.mounts.trash.erase(_select_entry(engine, request, is_auth=is_auth))
+    entry = _select_entry(engine, request, is_auth=is_auth)
+    await engine.components.mounts.trash.erase(entry)
+    await engine.components.sync.enqueue_mount(entry.mount.accessor)
 
 
 def _declare_paths(table: str, noun: str, *, is_auth: bool) -> tuple[Path, ...]:
