@@ -23,12 +23,6 @@ from support.servers.databases.postgres import running_postgres
 from support.servers.released import PROJECT
 
 BINARY = Path(sys.executable).with_name("strongroom")
-EXEMPT_INTERFACES = {
-    f"sdk: strongroom_node.sdk.api:{enum}: ({parameter})"
-    for enum in ("Exposure", "Where")
-    for parameter in ("module", "start", "type")
-}
-"""Python 3.11 reported these parameters for every enum, although one that has members accepts none of them."""
 
 
 def load_checker(path: Path) -> Any:
@@ -67,17 +61,6 @@ def expect_changed_defaults(stored: Any) -> None:
     stored.compare = lambda before, after, where: compare(replace_changed_defaults(before), after, where)
 
 
-def check_surface(command: list[Any]) -> int:
-    """Run the checker of interfaces, and return 1 if any is gone that is not exempt."""
-    result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-    *gone, summary = result.stdout.splitlines() or [""]
-    for line in gone:
-        print(f"{line} (exempt)" if line in EXEMPT_INTERFACES else line)
-    print(summary, flush=True)
-    is_exempt = summary.startswith(f"{len(gone)} gone of") and bool(gone) and EXEMPT_INTERFACES.issuperset(gone)
-    return 0 if is_exempt else result.returncode
-
-
 def select_latest(releases: list[Path]) -> list[Path]:
     """Return the recording of the latest commit, or all recordings if the history lacks one of their commits."""
     command = ["git", "rev-list", "--no-walk", *(release.name for release in releases), "--"]
@@ -104,7 +87,7 @@ def main() -> int:
     )
     recordings = [release / "surface.json" for release in with_interfaces]
     surface = [sys.executable, "-B", folder / "surface.py", "check", "--ours", BINARY, "--released", *recordings]
-    surface_status = check_surface(surface)
+    surface_status = subprocess.run(surface, check=False).returncode
     if options.latest_data:
         releases = select_latest(releases)
     print(f"-- {', '.join(release.name for release in releases)}: stored data", flush=True)
