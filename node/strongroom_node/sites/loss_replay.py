@@ -16,8 +16,8 @@ from strongroom_node.core.components import Components
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, PAGE_SIZE, LeaseIndex
 from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations, UnrevokedLease
-from strongroom_node.sites.loss_scan import iter_yielding
 from strongroom_node.sites.object_names import APIPathResolver
 
 if TYPE_CHECKING:
@@ -43,9 +43,9 @@ async def replay_lost_revocations(tree: NamespaceTree, report: LossReport) -> Lo
         else:
             path = report.namespace_paths.get(namespace_id, f"{namespace_id}/")
             unrevoked += [
-                _describe_lease(path, *lost_lease) async for lost_lease in iter_yielding(_iter_leases(revocations))
+                _describe_lease(path, *lost_lease) async for lost_lease in iter_time_sliced(_iter_leases(revocations))
             ]
-    async for lease in iter_yielding(unrevoked):
+    async for lease in iter_time_sliced(unrevoked):
         _log.warning(
             "cannot revoke a lease lost in a failover because its mount is missing",
             lease_id=lease.lease_id,
@@ -63,14 +63,14 @@ async def replay_lost_revocations(tree: NamespaceTree, report: LossReport) -> Lo
 async def _resolve_changes(path_resolver: APIPathResolver, report: LossReport) -> list[LostChange]:
     """Return the changes with this site's API paths, and with the requests that only this site can still identify."""
     changes: dict[str, LostChange] = {}
-    async for change in iter_yielding(report.changes):
+    async for change in iter_time_sliced(report.changes):
         resolved_change = (
             change if change.is_api_path else path_resolver.describe(change.path, is_deleted=change.is_deleted)
         )
         if resolved_change is not None:
             changes[resolved_change.path] = resolved_change
     for namespace_id, revocations in report.revocations.items():
-        async for key in iter_yielding(_list_revoked_tokens(revocations)):
+        async for key in iter_time_sliced(_list_revoked_tokens(revocations)):
             if (pending := path_resolver.find_request(namespace_id, key)) is not None:
                 change = path_resolver.describe_request(namespace_id, pending, is_deleted=True)
                 changes[change.path] = change
@@ -85,7 +85,7 @@ def _list_revoked_tokens(revocations: LostRevocations) -> list[str]:
 
 async def _repeat_denials(components: Components, revocations: LostRevocations) -> None:
     approvals = components.approvals
-    async for key, denier in iter_yielding(revocations.denials):
+    async for key, denier in iter_time_sliced(revocations.denials):
         with approvals.store.view.transaction() as tx:
             if (pending := approvals.store.get_in_transaction(tx, key)) is not None:
                 approvals.deny_in_transaction(tx, pending, denier)
@@ -103,11 +103,11 @@ async def _revoke_tokens(components: Components, revocations: LostRevocations) -
             entry = components.tokens.get_stored(entry.parent)
         return is_stored and (not expired or entry is None or not entry.parent)
 
-    async for key in iter_yielding(revocations.tokens_revoked_without_children):
+    async for key in iter_time_sliced(revocations.tokens_revoked_without_children):
         if was_revoked(key):
             await components.tokens.revoke_orphan(key)
     tokens = _list_revoked_tokens(revocations)
-    await components.tokens.revoke(*[key async for key in iter_yielding(tokens) if was_revoked(key)])
+    await components.tokens.revoke(*[key async for key in iter_time_sliced(tokens) if was_revoked(key)])
 
 
 async def _revoke_issuers_and_certificates(components: Components, revocations: LostRevocations) -> None:
@@ -137,14 +137,14 @@ async def _revoke_leases(components: Components, revocations: LostRevocations) -
     """
     revoked = [
         lease_id
-        async for lease_id in iter_yielding(revocations.lease_ids)
+        async for lease_id in iter_time_sliced(revocations.lease_ids)
         if (lease := components.leases.get_stored(lease_id)) is not None and not lease.is_token
     ]
     await components.leases.schedule_revocation(*revoked)
     # A reservation is an engine record that ties an external object's name to a lease. The engine deletes only
     # reserved objects, so the reservations are restored together with their leases.
     reserved_keys: defaultdict[str, list[str]] = defaultdict(list)
-    async for key, lease_id in iter_yielding(revocations.reservations):
+    async for key, lease_id in iter_time_sliced(revocations.reservations):
         reserved_keys[lease_id].append(key)
     index = LeaseIndex(components.scope)
     leases = _iter_leases(revocations)

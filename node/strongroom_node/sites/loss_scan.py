@@ -7,8 +7,7 @@ uses it for the log entries after the time that it recovers.
 import asyncio
 import re
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterable
-from itertools import islice
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
@@ -47,15 +46,6 @@ _OFFBOARDING_KEY: Final = re.compile(f"identity/{ENTITY_OFFBOARDED}(.+)")
 _RETAINED_KEYS: Final = (_CERTIFICATE_REVOCATION_KEY, _ISSUER_KEY, _CRL_KEY, _OFFBOARDING_KEY)
 _SLICE_KEYS: Final = 500
 """Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
-
-
-async def iter_yielding[T](items: Iterable[T]) -> AsyncIterator[T]:
-    """Iterate over many items, and let other tasks run between slices of them."""
-    remaining = iter(items)
-    while batch := list(islice(remaining, _SLICE_KEYS)):
-        for item in batch:
-            yield item
-        await asyncio.sleep(0)
 
 
 class ChangedKeys:
@@ -106,7 +96,7 @@ async def describe_lost_changes(tree: NamespaceTree, changed: ChangedKeys) -> Lo
     path_resolver = APIPathResolver(tree)
     revocations = _RevocationCollector(tree, path_resolver, changed)
     changes: dict[str, LostChange] = {}
-    async for key in iter_yielding(changed.keys):
+    async for key in iter_time_sliced(changed.keys):
         is_deleted = tree.node.barrier.backend.get(key) is None
         change = path_resolver.describe(key.decode(), is_deleted=is_deleted)
         if change is not None and not change.is_api_path and parse_index_key(split_namespace(change.path)[1]):
