@@ -17,7 +17,7 @@ OLDEST_FORMAT: Final = 1
 LATEST_FORMAT: Final = 8
 # The only release that a running cluster mixes with and rolls back to, and its latest format. No cluster of this
 # version writes in a lower one, so a check for that format or a lower one is always true.
-PREVIOUS_RELEASE: Final = "0.9.0"
+PREVIOUS_RELEASE: Final = "0.10.0"
 PREVIOUS_FORMAT: Final = 8
 # What to do about members of an earlier release. A leader of this version raises the format, which closes the way back.
 OLDER_RELEASE_REMEDY: Final = (

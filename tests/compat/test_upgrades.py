@@ -32,9 +32,9 @@ def unpack_release(directory, version):
 
 
 @contextmanager
-def running_release(directory, version, storage, extra=""):
+def running_release(directory, version, storage):
     binary = unpack_release(directory, version)
-    options = {"binary": binary, "extra": extra, "environment": PATIENT | {"VAULT_WORKERS": "0"}}
+    options = {"binary": binary, "environment": PATIENT | {"VAULT_WORKERS": "0"}}
     with running_storage(storage) as stanza, running_cluster(directory, storage=stanza, **options) as cluster:
         yield cluster
 
@@ -128,21 +128,6 @@ async def test_previous_release_is_upgraded_and_rolled_back_under_load_without_a
             status = await asyncio.to_thread(read_format, cluster)
             assert (status["rollback_possible"], status["rollback_version"]) == (True, PREVIOUS_RELEASE)
             await asyncio.to_thread(roll, cluster, previous)
-        for node in cluster:
-            contents.assert_served_by(node)
-        cluster.verify_replicas()
-
-
-@EACH_STORAGE
-async def test_previous_release_that_holds_an_older_format_is_upgraded_under_load(tmp_path, monkeypatch, storage):
-    monkeypatch.setattr(load, "PAUSE_SECONDS", 0.1)
-    with running_release(tmp_path, PREVIOUS_RELEASE, storage, f"max_storage_format = {OLD_FORMAT}\n") as cluster:
-        contents = Contents(cluster)
-        assert read_format(cluster)["current"] == OLD_FORMAT
-        cluster.extra = ""  # each node loses the setting when it restarts
-        async with load.running_balanced_load(cluster):
-            await asyncio.to_thread(roll, cluster, BINARY)
-        assert read_format(cluster)["current"] == PREVIOUS_FORMAT
         for node in cluster:
             contents.assert_served_by(node)
         cluster.verify_replicas()

@@ -100,7 +100,7 @@ def change_root_ca(workstation, nodes, load):
 def check_release(nodes, *, is_packaged):
     for node, pid in zip(nodes, list_pids(nodes), strict=True):
         program = node.run(f"readlink /proc/{pid}/exe")
-        assert program.startswith("/usr/lib/strongroom/" if is_packaged else "/usr/bin/python3")
+        assert program.startswith("/usr/lib/strongroom/" if is_packaged else "/opt/python/bin/python3")
         assert node.run("systemctl show -P FragmentPath strongroom").startswith("/etc/") != is_packaged
         assert node.run("systemctl show -P NRestarts -P UnitFileState strongroom").split() == ["0", "enabled"]
 

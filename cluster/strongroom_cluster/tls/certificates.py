@@ -42,9 +42,7 @@ class ReleaseUnsupported(CertificateInvalid):
     """The node `peer` has a valid certificate, but no protocol in common with this node."""
 
     def __init__(self, peer: str) -> None:
-        super().__init__(
-            f"the peer has no protocol in common with this node, like any release before {PREVIOUS_RELEASE}"
-        )
+        super().__init__(f"the peer has no protocol in common with this node, like a release before {PREVIOUS_RELEASE}")
         self.peer = peer
 
 

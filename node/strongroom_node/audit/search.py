@@ -113,7 +113,7 @@ class SearchResult(msgspec.Struct, frozen=True):
     position: ScanPosition | None = None
     error: str = ""
     has_namespaces: bool = False
-    """True in every response to a peer, because release 0.9.0 discards a result without it."""
+    """Unused. A released struct keeps its fields."""
     uncovered: tuple[UncoveredPeriod, ...] | None = None
     """None if the search failed."""
     remaining_bytes: int = 0

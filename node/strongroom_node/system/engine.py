@@ -1,11 +1,8 @@
 """The engine mounted at `sys/`, which is passed to the handlers of its paths."""
 
-import time
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.services import NodeServices
-from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
@@ -25,11 +22,6 @@ class SharedSystemState:
     def __init__(self, node: NodeServices) -> None:
         self.scan_scheduler = ScanScheduler()
         self.openapi_cache = DocumentCache(node.document_budget)
-        self._node_records = NodeRecordStore(node.barrier, time.monotonic)
-
-    def has_uniform_version(self) -> bool:
-        """Return whether every node of the cluster last reported the same product version as this node."""
-        return all(record.version == PRODUCT_VERSION for record in self._node_records.all().values())
 
 
 class SystemEngine(CachingEngine):
@@ -49,7 +41,6 @@ class SystemEngine(CachingEngine):
         self._core = core
         self.scans = shared.scan_scheduler
         self.openapi_cache = shared.openapi_cache
-        self.has_uniform_version = shared.has_uniform_version
         self.sync_clients = ClientCache()
 
     def sweep_caches(self) -> None:

@@ -136,13 +136,13 @@ class Actions:
         self._snapshot = (archive, Span(started_at, time.monotonic()))
 
     def run_restore(self, _node: Node) -> None:
-        """Revoke credentials that the snapshot has, and restore it. Up to 0.9.0, they then work again."""
+        """Revoke credentials that the snapshot has, and restore it."""
         archive, span = self._snapshot
-        keeps_revocations = not self._site.has_earlier_release
         self._traffic.revoke_credentials(self._credentials)
         with self._traffic.paused():
             self._site.call("POST", f"{RAFT}/snapshot", archive)
-            self._record.rewinds.append(Rewind(span.started_at, time.monotonic(), span.ended_at, keeps_revocations))
+            rewind = Rewind(span.started_at, time.monotonic(), span.ended_at, keeps_revocations=True)
+            self._record.rewinds.append(rewind)
 
     def run_peers_json(self, survivor: Node) -> None:
         """Lose two nodes, and recover the third. The lost nodes return with their data, and then join again empty."""

@@ -29,7 +29,6 @@ from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.cluster import PATIENT, Cluster, Node, NoResponse, Reply
 from support.harness.faults.corruption import PARTS, edit_marker, overwrite
 from support.servers.hosts.name_server import allocate_loopback_address, running_name_server
-from support.servers.server import BINARY
 
 DEADLINE_SECONDS = 180.0  # for conditions that take a few seconds on an idle machine
 POLL_INTERVAL_SECONDS = 0.2
@@ -109,10 +108,6 @@ class Site(Cluster):
         members = [node for node in self.machines if self.has_clients(node)]
         healthy = [node.name for node in members if node.process and node.name not in self.outages]
         return model.has_connected_majority([node.name for node in members], healthy, self.fabric.are_connected)
-
-    @property
-    def has_earlier_release(self) -> bool:
-        return any((node.binary or self.binary) != BINARY for node in self.machines if self.has_clients(node))
 
     def has_clients(self, node: Node) -> bool:
         return node.name in self.nodes and node.name not in self.lost

@@ -30,9 +30,7 @@ def site(request, tmp_path):
         cluster = closing.enter_context(running_database_cluster(tmp_path, url, binary=binary))
         wait_for(lambda: len(list_members(cluster)) == 3)
         cluster.binary = BINARY
-        yield SimpleNamespace(
-            pair=pair, cluster=cluster, former_primary_url=account.url, is_previous_release=bool(commit)
-        )
+        yield SimpleNamespace(pair=pair, cluster=cluster, former_primary_url=account.url)
 
 
 def write(cluster, state):
@@ -66,7 +64,6 @@ def test_restarted_node_starts_beside_the_former_primary_only_if_it_has_the_time
     node = fail_over_and_start_former_primary(site)
     if not keeps_copy:
         shutil.rmtree(node.data / "postgresql")
-    if site.is_previous_release or not keeps_copy:
         with pytest.raises(ServerDidNotStart, match="accept writes"):
             cluster.start(node)
         site.pair.primary.stop()

@@ -10,7 +10,7 @@ import pytest
 from support.harness.clusters.cluster import PATIENT, STATIC_SEAL
 from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.kv_cluster import running_kv_cluster
-from support.servers.released import RELEASE_COMMITS, unpack
+from support.servers.released import PREVIOUS, unpack
 from support.servers.server import BINARY
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -109,8 +109,8 @@ def test_no_acknowledged_revocation_is_undone_if_the_leader_is_killed_at_any_ste
 
 
 @pytest.mark.slow
-def test_release_0_9_serves_a_restored_state_with_its_decisions_and_its_hold(tmp_path, storage):
-    released = unpack(tmp_path, RELEASE_COMMITS["0.9.0"])
+def test_previous_release_serves_a_restored_state_with_its_decisions_and_its_hold(tmp_path, storage):
+    released = unpack(tmp_path, PREVIOUS)
     seal = STATIC_SEAL.format(key="ab" * 32).replace("{", "{{").replace("}", "}}")
     with running_kv_cluster(tmp_path / "source", 1, seal, binary=released, environment=PATIENT) as source:
         node = source.leader()

@@ -1,17 +1,15 @@
-"""Deleting a role or a user on three real nodes: through workers and standbys, a failover, and an upgrade."""
+"""Deleting a role or a user on three real nodes: through workers and standbys, and with a failover."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import HTTPSConnection
 
 import pytest
-from support.harness.clusters.cluster import PATIENT, STATIC_SEAL, NoResponse, running_cluster
+from support.harness.clusters.cluster import STATIC_SEAL, NoResponse
 from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.namespaces import EVERYTHING
-from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
-from support.servers.server import BINARY
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -109,35 +107,3 @@ def test_no_node_accepts_a_token_after_the_deletion_and_a_failover_resumes_the_r
         assert (collect_statuses(cluster, tokens), collect_statuses(cluster, new_tokens)) == ({403}, {200})
     finally:
         cluster.close()
-
-
-def test_deletion_in_a_mixed_cluster_ends_the_tokens_that_0_9_0_has_issued(tmp_path):
-    try:
-        binary = unpack(tmp_path, RELEASE_COMMITS["0.9.0"])
-    except ReleaseMissing as error:
-        pytest.skip(str(error))
-    with running_cluster(tmp_path / "cluster", binary=binary, environment=PATIENT) as cluster:
-
-        def look_up(node, tokens):
-            return {node.request("GET", "auth/token/lookup-self", token=token, seconds=60).status for token in tokens}
-
-        enable_mounts(cluster)
-        tokens = create_records_and_log_in(cluster)
-        role_lease, _ = create_leases(cluster, tokens)
-        old, stopped, new = cluster
-        cluster.binary = BINARY
-        cluster.stop(new)
-        cluster.start(new)
-        cluster.wait(lambda: cluster.health(new) in {200, 429}, "the upgraded node is unsealed")
-        cluster.stop(stopped)  # so that each step-down has only one possible successor
-        cluster.activate(new)
-        for path in RECORDS.values():
-            call(cluster, "DELETE", path)
-        new_tokens = create_records_and_log_in(cluster)
-        assert look_up(new, tokens) == {403}
-        wait_for_removal(cluster, role_lease)
-
-        cluster.activate(old)
-        assert (look_up(old, tokens), look_up(old, new_tokens)) == ({403}, {200})
-        call(cluster, "POST", "sys/leases/revoke", lease_id=role_lease)
-        assert list_leases(cluster, "ssh/creds/r/") is None

@@ -60,6 +60,8 @@ async def target():
     async with ScriptedServer() as server:
         server.script("sys/health", respond_with_health("new"))
         server.script("sys/import", respond_with_data(SUPPORT))
+        for name in ("p", "broad"):
+            server.script(f"sys/import/check-policy/{name}", respond(204, b""))
         server.script("sys/mounts", respond_with_data(MOUNTS))
         server.script("kv/a", fail(404), respond(204, b""), respond_with_data({MARKED: MARKED}))
         yield server

@@ -306,12 +306,6 @@ async def test_restore_needs_sudo_the_permission_to_create_the_name_and_to_remou
     assert await is_readable(node, "b/kv/x")
 
 
-async def test_restore_is_rejected_while_a_node_runs_another_version(node, monkeypatch):
-    await delete(node, "b")
-    monkeypatch.setattr(node.core.components.router.find("sys/").engine, "has_uniform_version", lambda: False)
-    assert "finish the upgrade" in (await node.expect_error("update", f"{TRASH}/b")).messages[0]
-
-
 async def test_move_to_the_trash_survives_a_failover_after_each_of_its_writes(node, monkeypatch):
     monkeypatch.setattr(deletion, "DELETE_BATCH_SIZE", 1)
     token = await create_token(node, "b/")

@@ -19,7 +19,7 @@ RELEASE_COMMITS = {
     "0.9.0": "5a070e7",
     "0.10.0": "49a74e1",
 }
-PREVIOUS = RELEASE_COMMITS["0.9.0"]
+PREVIOUS = RELEASE_COMMITS["0.10.0"]
 """The only release that a running cluster of this version mixes with."""
 LAYERS = ("storage", "cluster", "node", "client")
 SITE_CUSTOMIZATION = """\

@@ -98,18 +98,6 @@ def test_failed_retention_is_shown_once_and_beside_its_schedule(tab, cluster, ap
     expect(tab.page.get_by_text("access denied")).to_have_count(1)
 
 
-def test_active_node_of_the_previous_release_has_its_errors_shown_and_its_snapshot_downloaded(tab, cluster, api, name):
-    api.write(f"{PAGE}config/{name}", archive_log=True)
-    status = wait_until_recoverable(cluster, api, name) | {"last_snapshot_error": "the disk is full"}
-    del status["result"], status["problems"]
-    tab.page.route(f"**/status/{name}", lambda route: route.fulfill(json={"data": status}))
-    tab.go(PAGE)
-    expect(find_row(tab, name)).to_contain_text(re.compile("Not confirmed.*operator backup status.*the disk is full"))
-    with tab.page.expect_download():
-        tab.click("Back up now")
-    tab.expect_status("Downloaded and verified")
-
-
 def test_edit_of_a_schedule_keeps_a_colleagues_change_across_a_failover(tab, cluster, api, name):
     tab.go(PAGE)
     tab.click(f"Edit {name}")

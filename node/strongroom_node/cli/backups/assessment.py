@@ -20,7 +20,6 @@ _HEADLINES: Final = {
 
 def assess_schedule(name: str, config: Body, status: Body, drill_problem: str, now: float) -> Body:
     """Return the report of one schedule. `now` is in Unix seconds, and `drill_problem` is "" if no drill failed."""
-    # The server's own `result` comes from the same function, but the previous release does not send it.
     result, problems = judge_status(status, drill_problem, now)
     return {
         "name": name,

@@ -127,8 +127,7 @@ def _format_entry(entry: dict[str, Any]) -> list[str]:
     caller = entry["caller"]
     if entry["shared_at"] and entry["operation"] != "share":
         caller += f" (shared by {entry['shared_by']} at {entry['shared_at'][:19]}Z)"
-    is_held = entry.get("held")  # a server of 0.9.0 does not report it
-    result = "denied" if not entry["allowed"] else "failed" if entry["error"] else "held" if is_held else "ok"
+    result = "denied" if not entry["allowed"] else "failed" if entry["error"] else "held" if entry["held"] else "ok"
     return [f"{entry['time'][:19]}Z", entry["operation"], entry["path"], caller, entry["remote_address"], result]
 
 

@@ -126,11 +126,11 @@ def _wrap_values(context: Context, kv: KVPath, values: dict[str, Any]) -> Body:
 
 
 def _try_share(context: Context, body: dict[str, Any]) -> Any:
-    """Return the response, or None if the server does not record such a link. The previous release requires a path."""
+    """Return the response, or None if the server does not record such a link."""
     try:
         return context.call(_ERROR_PREFIX, "PUT", SHARE_PATH, body, is_wrapped=False).json()
     except CommandFailed as error:
-        if error.status in {403, 404, 405} or "path and data are required" in str(error):
+        if error.status in {403, 404, 405}:
             return None
         raise
 

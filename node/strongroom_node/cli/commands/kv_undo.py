@@ -158,7 +158,7 @@ def _print_plan(context: Context, plan: dict[str, Any]) -> None:
 
 
 def _print_moves(context: Context, plan: dict[str, Any]) -> None:
-    moves = plan.get("moves")  # the previous release does not record them
+    moves = plan["moves"]
     if not moves:
         if not plan["changes"]:
             context.streams.print_line(_MOVE_HINT)

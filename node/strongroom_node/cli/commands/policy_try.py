@@ -59,7 +59,7 @@ def _try_policy(context: Context) -> int:
     else:
         _print_changes(context, name, data)
     warn_uncovered(context, data.get("uncovered", []))
-    for row in data.get("lifted_conditions", []):
+    for row in data["lifted_conditions"]:
         conditions = " and ".join(row["conditions"])
         context.streams.print_stderr(
             escape_controls(f'The policy would no longer require {conditions} for "{row["path"]}".')

@@ -99,8 +99,7 @@ class ACLPolicies(PasswordPolicies):
         except ItemFailed as error:
             if error.status == 400:
                 raise ItemFailed(f"correct it on the source, because the target rejects it: {error}") from error
-            if not error.is_unsupported:  # 0.9.0 lacks the path
-                raise
+            raise
 
     def may_restrict(self, _item: Body | None) -> bool:
         """Return True: even without `deny`, a more specific path overrides another policy's wildcard."""

@@ -17,7 +17,7 @@ ECHOES_MIN: Final = 2
 ECHO_AGE_SECONDS_MAX: Final = 4.0
 """Two echo intervals. Every running standby reports to a new active node within this time."""
 
-RELEASE_MIN: Final = "0.9.0"
+RELEASE_MIN: Final = "0.10.0"
 """The previous release, which is the oldest that can share a cluster with this version."""
 
 _RELEASE: Final = re.compile(r"strongroom\.(\d+\.\d+\.\d+)")

@@ -109,7 +109,6 @@ async def handle_peer_request(core: Core, payload: bytes) -> ForwardedResponse:
         result = await _search_locally(core, msgspec.msgpack.decode(payload, type=SearchQuery))
     except (msgspec.DecodeError, RequestError, StorageError) as error:
         result = SearchResult(error=f"the search failed: {type(error).__name__}")
-    result = msgspec.structs.replace(result, has_namespaces=True)  # required by release 0.9.0
     return ForwardedResponse({KIND_FIELD: PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
 
 

@@ -66,11 +66,6 @@ async def restore_namespace(engine: SystemEngine, request: Request) -> Response:
     if target != name:
         require_remount(caller, name + "/", target + "/")
     entry = _select_entry(engine, request)
-    if not engine.has_uniform_version():
-        raise BadRequest(
-            "a namespace can be restored only while all nodes run the same version, because an older node would accept "
-            'its revoked batch tokens; finish the upgrade first. "strongroom operator members" shows the versions'
-        )
     response = Response(data={**_describe_entry(engine, entry), "to": target + "/"})
     await engine.descendants.restore(entry, target, dry_run=request.get("dry_run"))
     if await anext(engine.descendants.iter_trashed(entry.record), None) is not None:

@@ -63,7 +63,7 @@ def test_active_node_of_vault_or_an_early_release_is_rejected(version, message):
 
 
 @pytest.mark.parametrize("disk_status", ["ok", None])
-@pytest.mark.parametrize("release", ["0.8.0", "0.8.0.post20270104150802.gb33de1bf"])
+@pytest.mark.parametrize("release", ["0.9.0", "0.9.0.post20270105202433.g89529089"])
 def test_node_before_the_previous_release_stops_the_roll_before_any_change(strongroom, vault, release, disk_status):
     old_node = describe_node("c", version=f"1.21.0+strongroom.{release}.ent", disk_status=disk_status)
     nodes = [describe_node("a", active_node=True), describe_node("b"), old_node]
@@ -71,11 +71,11 @@ def test_node_before_the_previous_release_stops_the_roll_before_any_change(stron
     vault.add_response("GET", "sys/seal-status", {"recovery_seal": True})
     outcome = strongroom("operator", "roll", "-yes", "-skip=c", "/bin/true", "{node}")
     assert (outcome.code, vault.paths()) == (1, ["GET sys/ha-status", "GET sys/seal-status"])
-    assert "c runs 0.8.0" in outcome.err
+    assert "c runs 0.9.0" in outcome.err
     assert f"upgrade all nodes to {PREVIOUS_RELEASE} with that release's CLI, or stop all nodes" in outcome.err
 
 
-@pytest.mark.parametrize("release", ["0.9.0", "0.9.0.post20270105202433.g89529089", "0.10.0", "1.0.0", "unknown"])
+@pytest.mark.parametrize("release", ["0.10.0", "0.10.0.post20270109150802.g3b34fa69", "0.11.0", "1.0.0", "unknown"])
 def test_node_of_the_previous_or_a_later_release_is_accepted(release):
     assert list(parse_members({"nodes": [describe_node("a", version=f"1.21.0+strongroom.{release}.ent")]})) == ["a"]
 

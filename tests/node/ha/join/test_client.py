@@ -125,7 +125,7 @@ async def request_invitation_from(version: str):
         return await JoinClient(JoinCandidate("two", "127.0.0.1:8201"), [target]).request_invitation()
 
 
-@pytest.mark.parametrize("release", ["0.1.0", "0.8.0", "0.8.0.post1.gabcdef"])
+@pytest.mark.parametrize("release", ["0.1.0", "0.9.0", "0.9.0.post1.gabcdef"])
 async def test_invitation_of_an_older_release_is_rejected_with_the_remedy(release):
     with pytest.raises(JoinUnavailable, match=r"the member runs 0\..*stop all nodes"):
         await request_invitation_from(f"1.21.0+strongroom.{release}.ent")

@@ -1,11 +1,9 @@
-"""On real clusters, the trash survives a failover, a snapshot restore, and a rollback to 0.9.0."""
+"""On real clusters, the trash survives a failover and a snapshot restore."""
 
 import pytest
 from support.harness.clusters.cluster import PATIENT, STATIC_SEAL
 from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.kv_cluster import running_kv_cluster
-from support.servers.released import RELEASE_COMMITS, unpack
-from support.servers.server import BINARY
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -55,15 +53,6 @@ def restore(cluster, tokens, entity_id):
     assert node.request("POST", LOGIN, {"password": "pw"}, "").body["auth"]["entity_id"] == entity_id
 
 
-def restart(cluster, binary, nodes):
-    cluster.binary = binary
-    for node in nodes:
-        cluster.stop(node)
-    for node in nodes:
-        cluster.start(node)
-    cluster.eventually(lambda: all(node.get("nothing") is None for node in cluster), "all nodes serve")
-
-
 @pytest.mark.parametrize("kind", ["raft", "postgresql"])
 def test_deletion_through_a_standby_is_undone_after_a_failover_and_a_snapshot_restore(tmp_path, kind):
     with (
@@ -88,34 +77,3 @@ def test_deletion_through_a_standby_is_undone_after_a_failover_and_a_snapshot_re
         cluster.root(standby, "DELETE", "sys/trash/namespaces/back")
         assert standby.request("GET", "sys/trash/namespaces").data["namespaces"] == []
         cluster.verify_replicas()
-
-
-def test_previous_release_neither_serves_nor_erases_the_trash(tmp_path):
-    (tmp_path / "release").mkdir()
-    released = unpack(tmp_path / "release", RELEASE_COMMITS["0.9.0"])
-    with running_kv_cluster(tmp_path, 3, STATIC_SEAL, environment=PATIENT) as cluster:
-        tokens, entity_id = fill(cluster)
-        old_node = cluster.standbys()[-1]
-        restart(cluster, released, [old_node])
-        cluster.activate(next(node for node in cluster if node is not old_node))
-        delete(cluster)
-        assert list_statuses(cluster, "team/kv/db") == {404}
-        cluster.eventually(
-            lambda: "finish the upgrade" in cluster.leader().request("POST", TRASH, {"dry_run": True}).errors,
-            "a restore is rejected",
-        )
-
-        restart(cluster, released, list(cluster))
-        leader = cluster.leader()
-        assert list_statuses(cluster, "team/kv/db") == {404}
-        assert [list_statuses(cluster, "auth/token/lookup-self", token) for token in tokens] == [{403}] * 2
-        assert leader.request("POST", LOGIN, {"password": "pw"}, "").status in {403, 404}
-        for method in ("POST", "DELETE"):
-            cluster.root(leader, method, "sys/namespaces/team")
-        cluster.verify_replicas()
-        snapshot = leader.request("GET", SNAPSHOT).raw
-        assert leader.request("PUT", "sys/storage/raft/snapshot-verify", snapshot).data["result"] == "good"
-
-        restart(cluster, BINARY, list(cluster))
-        assert cluster.leader().request("PUT", "sys/storage/raft/snapshot-verify", snapshot).data["result"] == "good"
-        restore(cluster, tokens, entity_id)

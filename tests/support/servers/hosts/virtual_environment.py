@@ -1,6 +1,6 @@
 """Boot a host on which pip has installed Strongroom in /opt/strongroom.
 
-A release gets Debian's Python, as its users had. The working tree needs a later one, and gets conda-forge's.
+A release before 0.10.0 gets Debian's Python, as its users had. Later code needs a later one, and gets conda-forge's.
 """
 
 import os
@@ -38,7 +38,7 @@ def boot_with_virtual_environment(
 ) -> Host:
     """Boot a host with a commit, or with the working tree for None, and with its locked dependencies."""
     index_ca = {"index.pem": Path(os.environ["PIP_CERT"]).read_bytes()} if "PIP_CERT" in os.environ else {}
-    if commit:
+    if b'requires-python = ">=3.11' in _read_file(commit, "pyproject.toml"):
         layers = build_host_layers("bookworm", ["python3-venv"])
     else:
         micromamba = Path(shutil.which("micromamba")).read_bytes()

@@ -11,8 +11,7 @@ export const MARKER = `${RECOVERY_DRILL}/marker`;
 const POLL_INTERVAL_MS = 1000;
 const WAIT_MS = 120_000; // the CLI's default
 
-// The previous release sends no `result`, so its archives could never be confirmed.
-const listArchives = ({ schedules }) => schedules.filter(({ config, status }) => config?.archive_log && status?.result);
+const listArchives = ({ schedules }) => schedules.filter(({ config, status }) => config?.archive_log && status);
 
 /** Write a marker, and wait until each log archive has it, and thus every earlier write. */
 async function updateArchives(state, signal) {

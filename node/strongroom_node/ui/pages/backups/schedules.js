@@ -28,7 +28,6 @@ const RESULTS = {
 	unknown: ["warning", "Not confirmed"],
 	bad: ["danger", "Not recoverable"],
 };
-const NO_VERDICT = "The active node runs the previous release. Run strongroom operator backup status for the result.";
 
 /** Return whether a schedule's status is about to change: a snapshot is being saved, verified or listed. */
 export const isPending = ({ status }) =>
@@ -41,7 +40,7 @@ export const isPending = ({ status }) =>
 
 export const isRecoverable = ({ result }) => result === "good" || result === "warning";
 
-/** Draw the server's verdict, which `operator backup status` prints too. The previous release sends none. */
+/** Draw the server's verdict, which `operator backup status` prints too. */
 export function Verdict({ result }) {
 	const [tone, title] = RESULTS[result] ?? RESULTS.unknown;
 	return Badge(tone, title);
@@ -49,11 +48,10 @@ export function Verdict({ result }) {
 
 function Result({ status }) {
 	if (!status) return Muted("Your token may not read the status.");
-	const problems = status.problems ?? [NO_VERDICT, status.last_snapshot_error, status.recovery_error].filter(Boolean);
 	return [
 		Verdict(status),
 		status.snapshot_start && [" ", Badge("info", "Saving")],
-		problems.map((problem) => h("p", { class: "help" }, formatTimesIn(problem))),
+		status.problems.map((problem) => h("p", { class: "help" }, formatTimesIn(problem))),
 	];
 }
 

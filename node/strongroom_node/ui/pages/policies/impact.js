@@ -89,7 +89,7 @@ export async function loadImpact(name, text, signal) {
 			signal,
 			OWN_WARNINGS,
 		);
-		const lifted = data.lifted_conditions ?? []; // the previous release does not report them
+		const lifted = data.lifted_conditions;
 		const rows = [...Map.groupBy(data.changes, ({ caller, effect }) => `${effect} ${caller.id}`).values()];
 		return () => [
 			LiftedConditions(lifted),

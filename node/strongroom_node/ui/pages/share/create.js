@@ -43,10 +43,9 @@ const buildWrap = (body, ttl) => ({
 	cli: ["write", `-wrap-ttl=${ttl}`, WRAP_PATH],
 });
 
-// The previous release requires a path.
 const tryShare = (body) =>
 	send({ method: "POST", path: SHARE_PATH, body }).catch((error) => {
-		if (![403, 404, 405].includes(error.status) && !/path and data are required/.test(error.message)) throw error;
+		if (![403, 404, 405].includes(error.status)) throw error;
 	});
 
 /** Wrap `data`. The server records the link, and its source unless reading that needs approval or MFA. */
