@@ -10,6 +10,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common.paths import list_matching, path_exists
 from strongroom_cluster.disks.sync_speed import SyncSpeed
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.history import CommittedEntry, JournalReader, LogHistory
@@ -36,8 +37,10 @@ JOURNAL_BYTES_MIN: Final = 64 << 20
 
 def list_checkpoints(directory: Path) -> dict[int, Path]:
     """Return the checkpoints in a store's directory, keyed by their applied index."""
-    paths = {path.name.removeprefix(CHECKPOINT_PREFIX): path for path in directory.glob(CHECKPOINT_PREFIX + "*")}
-    return {int(name): path for name, path in paths.items() if name.isdecimal() and (path / DATA_FILE).exists()}
+    paths = {
+        path.name.removeprefix(CHECKPOINT_PREFIX): path for path in list_matching(directory, CHECKPOINT_PREFIX + "*")
+    }
+    return {int(name): path for name, path in paths.items() if name.isdecimal() and path_exists(path / DATA_FILE)}
 
 
 class Checkpointer:
@@ -181,7 +184,7 @@ def create_checkpoint(
             return False
         sync_directory(temporary_path)
         target = directory / f"{CHECKPOINT_PREFIX}{index:020d}"
-        if target.exists():
+        if path_exists(target):
             (temporary_path / DATA_FILE).replace(target / DATA_FILE)
             sync_directory(target)
         else:

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 
 import structlog
 
+from strongroom_client.common.paths import list_matching
 from strongroom_cluster import record
 from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_cluster.segment import (
@@ -383,9 +384,9 @@ class FileJournal:
     # Recovery
 
     def _recover_segments(self) -> None:
-        for temporary_path in self._directory.glob("*.new"):
+        for temporary_path in list_matching(self._directory, "*.new"):
             temporary_path.unlink()
-        paths = sorted(self._directory.glob("*.log"), key=parse_file_name_index)
+        paths = sorted(list_matching(self._directory, "*.log"), key=parse_file_name_index)
         for path in paths:
             self._recover_segment(path, is_last=path == paths[-1])
         self._durable_index = self.last_index

@@ -14,6 +14,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import list_matching, path_exists
 from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_storage.backends.lmdb import DATA_FILE, LOCK_FILE
@@ -131,7 +132,7 @@ class StoreDirectory:
             self._lock = descriptor
             paths.append(self.path / "lock")
         marker_path = self.path / "state"
-        if not marker_path.exists() or marker_path.read_bytes() != self._encode_marker(is_clean=False):
+        if not path_exists(marker_path) or marker_path.read_bytes() != self._encode_marker(is_clean=False):
             self.write_state_marker(is_clean=False)
             paths.append(marker_path)
         return paths
@@ -147,10 +148,10 @@ class StoreDirectory:
         # unfinished import.
         shutil.rmtree(self.path / IMPORT_DIRECTORY, ignore_errors=True)
         marker = self.read_marker()
-        segment_paths = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
+        segment_paths = list_matching(self.journal, "*.log")
         first_index = int(segment_paths[0].stem) if segment_paths and segment_paths[0].stem.isdecimal() else None
         latest_checkpoint = max(list_checkpoints(self.path), default=None)
-        has_live_store = (self.live / DATA_FILE).exists()
+        has_live_store = path_exists(self.live / DATA_FILE)
         source = choose_store_source(
             marker, read_boot_id(), latest_checkpoint, has_live_store=has_live_store, journal_start=first_index
         )
@@ -236,7 +237,7 @@ class StoreDirectory:
 
 def has_unfinished_import(path: Path) -> bool:
     """Return whether the store's files in a directory were left by an import that did not complete."""
-    return (path / IMPORT_DIRECTORY).exists() and not (path / "state").exists()
+    return path_exists(path / IMPORT_DIRECTORY) and not path_exists(path / "state")
 
 
 def read_boot_id() -> str:

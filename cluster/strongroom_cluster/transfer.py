@@ -7,6 +7,7 @@ from pathlib import Path
 from struct import Struct
 from typing import Final, NamedTuple
 
+from strongroom_client.common.paths import is_directory, path_exists
 from strongroom_cluster.archive.layout import is_archived
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX
 from strongroom_cluster.formats import LATEST_FORMAT, PREVIOUS_FORMAT
@@ -90,7 +91,7 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
 
 def require_empty_directory(path: Path) -> None:
     """Raise TransferRejected unless an import may fill a directory, or StoreLocked if a server runs on it."""
-    if not path.exists():
+    if not path_exists(path):
         return
     if _is_unused(path):
         StoreDirectory(path).unlock()
@@ -119,7 +120,7 @@ def _list_unfinished_import(path: Path) -> list[str]:
 
 def _delete_unfinished_import(path: Path) -> None:
     for name in _list_unfinished_import(path):
-        if (path / name).is_dir():
+        if is_directory(path / name):
             shutil.rmtree(path / name)
         else:
             (path / name).unlink()

@@ -5,6 +5,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import list_matching, path_exists
 from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE
 from strongroom_cluster.raft.disk.watermark import WATERMARK_FILE
@@ -28,11 +29,11 @@ def has_state(path: Path) -> bool:
     data_file = path / "store" / DATA_FILE
     first_segment = segment_path(path / "journal", 1)
     return bool(
-        (path / VOTE_FILE).exists()
+        path_exists(path / VOTE_FILE)
         or list_checkpoints(path)
-        or any((path / STAGED_DIRECTORY).glob("*"))
-        or (data_file.exists() and data_file.stat().st_size > _EMPTY_STORE_BYTES_MAX)
-        or any(segment != first_segment for segment in (path / "journal").glob("*.log"))
+        or any(list_matching(path / STAGED_DIRECTORY, "*"))
+        or (path_exists(data_file) and data_file.stat().st_size > _EMPTY_STORE_BYTES_MAX)
+        or any(segment != first_segment for segment in list_matching(path / "journal", "*.log"))
         or _has_content(first_segment, HEADER_BYTES)
         or _has_content(path / WATERMARK_FILE, 0)
     )
@@ -40,7 +41,7 @@ def has_state(path: Path) -> bool:
 
 def _has_content(file: Path, offset: int) -> bool:
     """Return whether a preallocated file has a byte other than zero from `offset` on."""
-    if not file.exists():
+    if not path_exists(file):
         return False
     with file.open("rb") as stream:
         stream.seek(offset)

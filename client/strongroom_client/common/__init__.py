@@ -1,1 +1,1 @@
-"""Building blocks that the client and the node share. They import only the standard library."""
+"""Building blocks that the client and the server share. They import only the standard library."""

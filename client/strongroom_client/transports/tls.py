@@ -9,6 +9,7 @@ from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.decoding import decode_document
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings
+lazy from strongroom_client.common.paths import is_file, path_exists, walk_files
 
 _DER_SEQUENCE_TAG: Final = b"\x30"
 """The first byte of DER data; PEM never starts with it."""
@@ -94,9 +95,12 @@ def _load_cas(context: ssl.SSLContext, settings: Settings) -> None:
         except ssl.SSLError as error:
             raise _build_ca_error(settings.ca_cert_pem, "VAULT_CACERT_BYTES") from error
     elif settings.ca_path:
-        for directory, _, names in os.walk(settings.ca_path):
-            for name in sorted(names):
-                _load_ca_file(context, os.path.join(directory, name))  # noqa: PTH118  -- pathlib costs 5 ms
+        try:
+            paths = list(walk_files(settings.ca_path))
+        except OSError as error:
+            raise _build_load_error(f"open {error.filename}: {(error.strerror or '').lower()}") from error
+        for path in paths:
+            _load_ca_file(context, path)
 
 
 def _load_ca_file(context: ssl.SSLContext, path: str) -> None:
@@ -123,7 +127,7 @@ def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> No
         content = _read_file(path)
         if b"\r" in content and b"\n" not in content and not content.startswith(_DER_SEQUENCE_TAG):
             raise _build_load_error(f"{path} has CR line endings: convert them to LF")
-        if (diagnosis := diagnose_pem(content, path, label)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
+        if (diagnosis := diagnose_pem(content, path, label)) and is_file(path, on_error=False):
             raise _build_load_error(diagnosis)
     try:
         context.load_cert_chain(cert, key)
@@ -138,7 +142,7 @@ def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> No
 
 def _read_file(path: str) -> bytes:
     """Read a file, but return no bytes for a pipe, which can be read only once. Raises SettingsInvalid."""
-    if os.path.exists(path) and not os.path.isfile(path):  # noqa: PTH110, PTH113  -- pathlib costs 5 ms
+    if path_exists(path, on_error=False) and not is_file(path, on_error=True):  # `open` reports an error
         return b""
     try:
         with open(path, "rb") as file:  # noqa: PTH123

@@ -8,6 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from strongroom_client.common.paths import is_directory, path_exists
 from strongroom_cluster.database.decision import LEASE_SECONDS
 from strongroom_cluster.database.store import STAGED_DIRECTORY, DatabaseSettings, DatabaseStore, open_database_store
 from strongroom_cluster.health.quarantine import MARKER_FILE
@@ -50,7 +51,9 @@ async def open_database_state(settings: DatabaseSettings) -> AsyncIterator[Expor
 def is_local_copy(path: Path) -> bool:
     """Return whether a directory is a node's copy of a database. File storage has a journal, and stages nothing."""
     return (
-        (path / STAGED_DIRECTORY).is_dir() and (path / "store" / DATA_FILE).exists() and not (path / "journal").exists()
+        is_directory(path / STAGED_DIRECTORY)
+        and path_exists(path / "store" / DATA_FILE)
+        and not path_exists(path / "journal")
     )
 
 
@@ -60,7 +63,7 @@ def open_local_copy_state(path: Path) -> Iterator[ExportedState]:
     with ExitStack() as closing:
         directory = StoreDirectory(path)
         closing.callback(directory.unlock)
-        if (path / MARKER_FILE).exists():
+        if path_exists(path / MARKER_FILE):
             raise TransferRejected(
                 "this node's store is corrupt and quarantined: use another node's directory; if there is none, delete"
                 f" {path / MARKER_FILE} to accept its records"

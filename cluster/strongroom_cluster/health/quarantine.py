@@ -6,6 +6,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common.paths import path_exists
 from strongroom_storage.files import replace_file
 
 _log = structlog.get_logger("strongroom.replicas")
@@ -29,7 +30,7 @@ class Quarantine:
 
     def __init__(self, directory: Path | None = None) -> None:
         self._directory = directory
-        self._has_verdict = directory is not None and (directory / MARKER_FILE).exists()
+        self._has_verdict = directory is not None and path_exists(directory / MARKER_FILE)
         self._is_last_resort = False
         self.has_mismatch = False
         self.is_active = self._has_verdict

@@ -12,6 +12,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common.paths import is_directory, list_matching
 from strongroom_storage.backends.lmdb_growth import RESERVED_DISK_BYTES
 from strongroom_storage.backends.lmdb_pages import format_key
 from strongroom_storage.backends.lmdb_verify import open_pages
@@ -33,8 +34,8 @@ def keep_corrupt(directory: Path, path: Path, kind: str) -> Path:
     """
     parent = directory / CORRUPT_DIRECTORY
     parent.mkdir(mode=0o700, exist_ok=True)
-    for earlier in sorted(parent.glob(f"{kind}-*"))[1:]:
-        if earlier.is_dir():
+    for earlier in list_matching(parent, f"{kind}-*")[1:]:
+        if is_directory(earlier):
             shutil.rmtree(earlier)
         else:
             earlier.unlink()

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from strongroom_client.common.paths import list_matching, path_exists
 from strongroom_cluster import record
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.journal import JournalEntry
@@ -18,15 +19,15 @@ class JournalCursor:
         self._directory = directory
         self._path = segment_path(directory, index + 1)
         self._offset: int | None = HEADER_BYTES
-        earlier_paths = [path for path in directory.glob("*.log") if parse_file_name_index(path) <= index]
-        if earlier_paths and not self._path.exists():
+        earlier_paths = [path for path in list_matching(directory, "*.log") if parse_file_name_index(path) <= index]
+        if earlier_paths and not path_exists(self._path):
             self._path = max(earlier_paths)
             self._offset = _find_offset_after(self._path.read_bytes(), index)
 
     def read_until(self, last_index: int) -> Iterator[JournalEntry]:
         """Yield the entries up to `last_index`. Raises JournalCorrupt at the first that is missing or corrupt."""
         while self.index < last_index:
-            if (next_path := segment_path(self._directory, self.index + 1)).exists():
+            if path_exists(next_path := segment_path(self._directory, self.index + 1)):
                 self._path = next_path
                 self._offset = HEADER_BYTES
             start_index = self.index
@@ -35,7 +36,7 @@ class JournalCursor:
                 raise JournalCorrupt(f"entry {self.index + 1} in {self._directory} is corrupt or missing")
 
     def _read_segment(self, last_index: int) -> Iterator[JournalEntry]:
-        if self._offset is None or not self._path.exists():
+        if self._offset is None or not path_exists(self._path):
             return
         with self._path.open("rb") as file:
             file.seek(self._offset)
@@ -63,12 +64,12 @@ class JournalCursor:
     def has_later_entries(self) -> bool:
         """Return whether there is any trace of an entry after this position."""
         if not self._is_in_last_segment():
-            return any(self._directory.glob("*.log"))
+            return any(list_matching(self._directory, "*.log"))
         buffer = self._path.read_bytes()
         return bool(record.find_header(buffer, self.index + 1) or record.find_durability_proof(buffer, 0, self.index))
 
     def _is_in_last_segment(self) -> bool:
-        return self._path == max(self._directory.glob("*.log"), default=None)
+        return self._path == max(list_matching(self._directory, "*.log"), default=None)
 
 
 def find_replay_obstacle(
@@ -88,7 +89,7 @@ def find_replay_obstacle(
 
 def is_journal_cut_off(directory: Path, index: int) -> bool:
     """Return whether a journal ends before an entry without a sign of corruption, as when files were deleted."""
-    last_path = max(directory.glob("*.log"), default=None)
+    last_path = max(list_matching(directory, "*.log"), default=None)
     if last_path is None or not last_path.stat().st_size:
         return True
     cursor = JournalCursor(directory, parse_file_name_index(last_path) - 1)

@@ -7,6 +7,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.integrity.evidence import keep_corrupt, name_differences
 from strongroom_cluster.integrity.rebuild import ApplyEntry, CheckpointStatus, RebuiltStore
@@ -116,7 +117,7 @@ class LiveStoreCheck:
                 details = f" ({names})" if names else ""
                 return f"{problem}{details}, and it cannot be rebuilt, because {checkpoint.problem or obstacle}"
             rebuilt.store.sync()
-            kept = keep_corrupt(self._directory.path, self._file, "store") if self._file.exists() else ""
+            kept = keep_corrupt(self._directory.path, self._file, "store") if path_exists(self._file) else ""
             self._directory.replace_live_store(rebuilt.file)
         self.is_rebuilt = True
         self._directory.repair_count += 1
@@ -132,7 +133,7 @@ class LiveStoreCheck:
 
     @property
     def _is_accepted(self) -> bool:
-        return (self._directory.path / ACCEPT_FILE).exists()
+        return path_exists(self._directory.path / ACCEPT_FILE)
 
     def _fail_unless_accepted(self, problem: str, *, is_readable: bool) -> None:
         message = f"{problem}. To recover, {REMEDY}"

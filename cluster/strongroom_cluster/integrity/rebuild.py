@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from strongroom_client.common.paths import list_matching
 from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity.journal_cursor import JournalCursor
@@ -36,7 +37,7 @@ def verify_checkpoint(directory: StoreDirectory, is_stopping: Callable[[], bool]
     checkpoints = list_checkpoints(directory.path)
     index = max(checkpoints, default=0)
     status = CheckpointStatus(index, checkpoints[index] / DATA_FILE if checkpoints else None)
-    journal_start = min(map(parse_file_name_index, directory.journal.glob("*.log")), default=0)
+    journal_start = min(map(parse_file_name_index, list_matching(directory.journal, "*.log")), default=0)
     if journal_start > index + 1:
         return status._replace(problem=f"the journal begins at {journal_start}, and its checkpoint is missing")
     if status.file is None:

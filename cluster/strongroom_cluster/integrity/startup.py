@@ -9,6 +9,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.checkpoint import NEW_CHECKPOINT_DIRECTORY, create_checkpoint
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
@@ -134,10 +135,10 @@ def _preserve_live_store[JournalT: FileJournal](
     if is_cut_off:
         if rules.record_lost_tail is not None:
             rules.record_lost_tail(position, index if is_needed else checkpoint.applied_index)
-        elif file.exists():
+        elif path_exists(file):
             is_needed = True
         _log.error("the journal's latest files are missing; writes after the store's index may be lost", index=index)
-    if not is_needed and file.exists():
+    if not is_needed and path_exists(file):
         kept = keep_corrupt(directory.path, file, "store")
         _log.error("store cannot be used or completely rebuilt", kept=str(kept))
     return is_needed
@@ -196,8 +197,8 @@ def _install_salvaged_journal(directory: StoreDirectory, error: JournalCorrupt) 
 def _finish_journal_replacement(directory: StoreDirectory) -> None:
     """Install a new journal if the old one was moved aside. Otherwise the new one may be incomplete."""
     new_journal = directory.path / _NEW_JOURNAL
-    if directory.journal.exists():
+    if path_exists(directory.journal):
         shutil.rmtree(new_journal, ignore_errors=True)
-    elif new_journal.exists():
+    elif path_exists(new_journal):
         new_journal.rename(directory.journal)
         sync_directory(directory.path)

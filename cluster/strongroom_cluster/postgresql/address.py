@@ -4,10 +4,10 @@ import configparser
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Final
 from urllib.parse import quote, urlencode
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.postgresql.tls import SystemTLS, needs_system_cas
 from strongroom_storage.conninfo import SYSTEM_CAS, Conninfo, ConninfoInvalid, parse_parameters, resolve_parameters
@@ -88,5 +88,8 @@ def _require_files(info: Conninfo) -> None:
         return
     for name in ("sslrootcert", "sslcert"):
         file = info.options.get(name, SYSTEM_CAS)
-        if file != SYSTEM_CAS and not Path(file).exists():
-            raise ConnectionURLInvalid(f"{name} in connection_url refers to a file that does not exist")
+        try:
+            if file != SYSTEM_CAS and not path_exists(file):
+                raise ConnectionURLInvalid(f"{name} in connection_url refers to a file that does not exist")
+        except OSError as error:
+            raise ConnectionURLInvalid(f"{name} in connection_url cannot be read: {error.strerror}") from None

@@ -15,6 +15,7 @@ from pathlib import Path
 from struct import Struct
 from typing import Final
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, list_checkpoints
 from strongroom_cluster.errors import ClusterError, JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES
@@ -57,7 +58,7 @@ def finish_interrupted_restore(directory: StoreDirectory) -> None:
         shutil.rmtree(staged / name, ignore_errors=True)
     (staged / UPLOAD_FILE).unlink(missing_ok=True)
     intent = directory.path / INTENT_FILE
-    if not intent.exists():
+    if not path_exists(intent):
         return
     try:
         index = read_intent(intent)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_client.common.files import sync_directory
+from strongroom_client.common.paths import is_symlink
 
 DIRECTORY_MODE: Final = 0o755
 NEW_FILE_MODE: Final = 0o600
@@ -59,7 +60,7 @@ def replace_file(path: Path, contents: bytes, options: FileOptions) -> bool:
         path.parent.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
     mode = mode or default_mode
     with _write_atomically(path, contents, mode, existing if options.preserve_owner else None, (uid, gid)):
-        if options.backup and existing is not None and not path.is_symlink():  # a link's target stays as it is
+        if options.backup and existing is not None and not is_symlink(path):  # a link's target stays as it is
             _back_up(path)
     return True
 

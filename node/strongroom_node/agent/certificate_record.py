@@ -13,6 +13,7 @@ from urllib.parse import quote, unquote
 
 import msgspec
 
+from strongroom_client.common.paths import path_exists
 from strongroom_node.agent.atomic_file import build_hidden_path, read_regular_file
 from strongroom_node.agent.errors import describe_error
 from strongroom_node.agent.template import PEMBundle, PKICertificate, Result
@@ -61,7 +62,9 @@ def restore_certificate(request: PKICertificate, request_digest: str) -> PEMBund
     """
     records: list[_Record] = []
     reason = ""
-    for destination in filter(os.path.lexists, request.destinations):
+    for destination in request.destinations:
+        if not path_exists(destination, follow_symlinks=False, on_error=True):  # the reason then names the error
+            continue
         try:
             records.append(_read_record(destination))
         except CertificateNotReusable as error:  # this destination may belong to another request

@@ -8,6 +8,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.agent.atomic_file import (
     NEW_FILE_MODE,
     FileOptions,
@@ -104,14 +105,14 @@ def _would_erase_private_key(write: FileWrite) -> bool:
     if write.contents:
         return False
     try:
-        return Path(write.path).is_file() and b"PRIVATE KEY-----" in Path(write.path).read_bytes()
+        return is_file(write.path) and b"PRIVATE KEY-----" in Path(write.path).read_bytes()
     except PermissionError:
         return True
 
 
 def _prepare_write(write: FileWrite, *, is_rewrite: bool) -> tuple[Path, bytes, FileOptions]:
     path, contents = Path(write.path), write.contents
-    if write.append and path.is_file():
+    if write.append and is_file(path):
         existing, _ = read_regular_file(path)
         # Never append the same text twice. A rewrite searches the whole file, because other programs may have
         # appended more text after the earlier write.

@@ -10,6 +10,7 @@ from typing import Final, cast
 import structlog
 
 from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_client.common.paths import is_file
 from strongroom_node.agent.atomic_file import StaleTemporaryFiles
 from strongroom_node.agent.commands import CommandRunner
 from strongroom_node.agent.dependencies import DependencyStore
@@ -251,8 +252,7 @@ class Renderer:
         config = self._runtime.config
         if job.delivered is None and config.exit_after_auth and config.exec is None:
             raise AgentFailed(f"template {job.name}: {reason}")
-        # Unlike `Path.is_file`, this returns False for any error.
-        has_output = job.delivered is not None or os.path.isfile(job.loaded_template.config.destination)  # noqa: PTH113
+        has_output = job.delivered is not None or is_file(job.loaded_template.config.destination, on_error=False)
         self._record_failure(job, reason, is_final=not has_output)
 
     def _record_failure(self, job: TemplateJob, reason: str, *, is_final: bool = True) -> None:

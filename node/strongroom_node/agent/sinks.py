@@ -9,6 +9,7 @@ import structlog
 
 from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import wait_for_event
+from strongroom_client.common.paths import is_directory
 from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.response import WRAP_KEYS, ResponseEnvelope, order_keys
 from strongroom_node.agent.atomic_file import FileOptions, StaleTemporaryFiles, replace_file
@@ -44,8 +45,11 @@ class Sink:
         self._has_new_token = asyncio.Event()
         self.written = asyncio.Event()
         """Set once the first token is in the file."""
-        if not self._path.parent.is_dir():
-            raise AgentFailed(f"{config.location}: the sink's directory {self._path.parent} does not exist")
+        try:
+            if not is_directory(self._path.parent):
+                raise AgentFailed(f"{config.location}: the sink's directory {self._path.parent} does not exist")
+        except OSError as error:
+            raise AgentFailed(f"{config.location}: the sink's directory {error.filename}: {error.strerror}") from error
         auth.renewer.subscribe(self._has_new_token.set)
 
     async def run(self) -> None:

@@ -11,6 +11,7 @@ from typing import Final
 import structlog
 
 from strongroom_client.common.backoff import Backoff
+from strongroom_client.common.paths import is_directory, list_matching, path_exists
 from strongroom_node.audit.spool import SEGMENT_SUFFIX, Spool, SpoolPosition, build_cursor_record
 from strongroom_node.audit.worker_spool import generate_spool_name, read_worker_spool
 from strongroom_node.audit.writer import AuditWriteFailed, SpoolWriter
@@ -49,7 +50,9 @@ class WorkerSpoolCollector:
 
     def recover(self) -> None:
         """Start collecting the spools that the workers of a previous process left. Raises OSError."""
-        directories = [path for path in self._spool.directory.glob(f"*{SEGMENT_SUFFIX}") if path.is_dir()]
+        directories = [
+            path for path in list_matching(self._spool.directory, f"*{SEGMENT_SUFFIX}") if is_directory(path)
+        ]
         for name in self._spool.list_cursors() - {directory.name for directory in directories}:
             self._spool.drop_cursor(name)
         for directory in directories:
@@ -85,7 +88,7 @@ class WorkerSpoolCollector:
 
     async def _collect_and_delete(self, directory: Path) -> None:
         retry_seconds = 0.0
-        while await asyncio.to_thread(directory.exists):
+        while await asyncio.to_thread(path_exists, directory, on_error=True):  # `collect` reports the error
             try:
                 await self.collect(directory, None)
                 await asyncio.to_thread(shutil.rmtree, directory)

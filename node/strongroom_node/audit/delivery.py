@@ -13,6 +13,7 @@ import msgspec
 import structlog
 
 from strongroom_client.common.backoff import Backoff
+from strongroom_client.common.paths import list_matching
 from strongroom_node.audit.devices.file import FileSink
 from strongroom_node.audit.files.coverage import RecordStamp, parse_stamp
 from strongroom_node.audit.files.rotation import RotationPolicy
@@ -61,7 +62,7 @@ class DeviceLabel(NamedTuple):
 
 def list_delivered_devices(spool: Spool) -> set[str]:
     """Return the IDs of the devices that have a stored position. Raises OSError."""
-    return {path.stem for path in spool.directory.glob(f"*{_POSITION_SUFFIX}")}
+    return {path.stem for path in list_matching(spool.directory, f"*{_POSITION_SUFFIX}")}
 
 
 def read_label(spool: Spool, device_id: str) -> DeviceLabel:

@@ -18,6 +18,7 @@ from typing import Any, Final
 import structlog
 from msgspec.structs import replace
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_node.audit.anchors import AnchorStore, ReportedLink
 from strongroom_node.audit.backlog import BacklogSaver
@@ -144,7 +145,7 @@ class AuditManager:
 
     def open(self) -> None:
         """Recover the spools of a previous process and its workers, if there are any. Raises OSError."""
-        if self.spool.directory.exists():
+        if path_exists(self.spool.directory):
             self.spool.open()
             self.worker_spools.recover()
             self.backlogs.recover()

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from strongroom_client.common.paths import is_directory, list_matching
 from strongroom_node.audit import chain
 from strongroom_node.audit.chain import ChainLink
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
@@ -80,7 +81,11 @@ class EncodedRecords(NamedTuple):
 
 def list_segments(directory: Path) -> dict[int, Path]:
     """Return a spool's segments by number, in order. The directories of workers' spools are not segments."""
-    paths = (path for path in directory.glob(f"*{SEGMENT_SUFFIX}") if path.stem.isdigit() and not path.is_dir())
+    paths = (
+        path
+        for path in list_matching(directory, f"*{SEGMENT_SUFFIX}")
+        if path.stem.isdigit() and not is_directory(path)
+    )
     return dict(sorted((int(path.stem), path) for path in paths))
 
 

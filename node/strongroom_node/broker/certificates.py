@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from strongroom_client.common.files import write_atomically
+from strongroom_client.common.paths import path_exists
 from strongroom_node.broker.dialer import describe_error
 from strongroom_node.broker.errors import BrokerFailed
 
@@ -110,7 +111,7 @@ def _generate_key() -> ec.EllipticCurvePrivateKey:
 
 def _load_or_create_key(path: Path) -> ec.EllipticCurvePrivateKey:
     try:
-        if not path.exists():
+        if not path_exists(path):
             content = _generate_key().private_bytes(_PEM, _PKCS8, serialization.NoEncryption())
             write_atomically(str(path), content, 0o600)
         key = serialization.load_pem_private_key(path.read_bytes(), password=None)

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from strongroom_client.common.paths import is_directory, list_matching, path_exists
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.decoding import decode_document
 from strongroom_client.session import Session
@@ -131,7 +132,7 @@ def _write_tool_bundles(ca_pem: str, cleanup: AsyncExitStack) -> dict[str, str]:
     return {
         name: _write_bundle([*_read_certificates(path), ca_pem], cleanup)
         for name, path in os.environ.items()
-        if is_tool_ca_variable(name) and os.path.exists(path)  # noqa: PTH110 -- Path reads "" as ".", and can raise
+        if is_tool_ca_variable(name) and path_exists(path, on_error=False)
     }
 
 
@@ -160,7 +161,10 @@ def _list_trusted_roots() -> list[str]:
 def _read_certificates(location: str) -> list[str]:
     """Read the PEM certificates of a file or a directory of CAs. Whatever else is there, such as a key, is left out."""
     path = Path(location)
-    files = sorted(file for file in path.glob("*") if _HASHED_NAME.fullmatch(file.name)) if path.is_dir() else [path]
+    files = [path]
+    with suppress(OSError):
+        if is_directory(path):
+            files = [file for file in list_matching(path, "*") if _HASHED_NAME.fullmatch(file.name)]
     certificates: list[str] = []
     for file in files:
         with suppress(OSError):  # OpenSSL also skips a file that it cannot read

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_client.common.files import write_atomically
+from strongroom_client.common.paths import is_directory, path_exists
 from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
 from strongroom_node.cli.commands.completion_names import list_names
 from strongroom_node.cli.context import PROGRAM, ClientCache, Context
@@ -149,7 +150,7 @@ def install_or_remove_hooks(is_removal: bool, program: str, environment: Mapping
         return USAGE_ERROR
     if any(edit_results):
         return OK
-    if any((home / name).exists() for name in (".bashrc", ".zshrc", ".config/fish")):
+    if any(path_exists(home / name, on_error=False) for name in (".bashrc", ".zshrc", ".config/fish")):
         streams.print_stderr("Nothing was changed: the shell startup files are already up to date.")
         return OK
     streams.print_stderr(
@@ -177,10 +178,10 @@ def _edit_startup_file(path: Path, line: str, is_removal: bool) -> bool:
 def _edit_fish_completion(directory: Path, executable_path: str, program: str, is_removal: bool) -> bool:
     file = directory / "completions" / f"{program}.fish"
     if is_removal:
-        existed = file.exists()
+        existed = path_exists(file)
         file.unlink(missing_ok=True)
         return existed
-    if not directory.is_dir():
+    if not is_directory(directory):
         return False
     file.parent.mkdir(exist_ok=True)
     completion_command = f"(env COMP_LINE=(commandline -cp) {shlex.quote(executable_path)})"

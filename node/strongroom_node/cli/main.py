@@ -167,6 +167,13 @@ def _load_and_run_command(match: CommandMatch, entry: CommandEntry, invocation: 
         name = f"{invocation.program} {match.name}"
         invocation.streams.print_stderr(f'"{name}" needs Linux: {error.name} is not available on this system.')
         return USAGE_ERROR
+    except OSError as error:
+        if error.filename is None:
+            raise
+        from strongroom_node.cli.formats.table import escape_controls
+
+        invocation.streams.print_stderr(escape_controls(f"Error: {error.filename}: {error.strerror}"))
+        return USAGE_ERROR
 
 
 def _run_command(match: CommandMatch, command: Command, invocation: Invocation) -> int:

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import is_file, list_matching, path_exists, walk_files
+
 _CODE_OR_LINK: Final = re.compile(
     r"^ *```.*?^ *```|`[^`\n]*`|\[(?P<text>(?:`[^`\n]*`|[^][`])*)\]\((?P<path>[^)#:\s]+)(?P<anchor>#[^)\s]*)?\)",
     re.DOTALL | re.MULTILINE,
@@ -20,19 +22,19 @@ def find_manual_root() -> Path:
     An installation never looks outside the package, because other users may be able to write there.
     """
     package = Path(__file__).resolve().parents[1]
-    is_checkout = package.parent.name == "node" and (package.parents[1] / "build_version.py").is_file()
+    is_checkout = package.parent.name == "node" and is_file(package.parents[1] / "build_version.py")
     return package.parents[1] if is_checkout else package
 
 
 def list_manual_files(directory: Path) -> list[Path]:
     """List the pages and images below a directory."""
-    return sorted(path for path in directory.rglob("*") if path.suffix in _SUFFIXES)
+    return sorted(path for path in map(Path, walk_files(directory)) if path.suffix in _SUFFIXES)
 
 
 def list_release_pages(root: Path) -> list[Path]:
     """List the pages outside `docs/` that an operator needs for an upgrade."""
-    patterns = ("CHANGELOG.md", "SECURITY.md", "release-notes/*.md")
-    return sorted(path for pattern in patterns for path in root.glob(pattern))
+    pages = filter(path_exists, (root / "CHANGELOG.md", root / "SECURITY.md"))
+    return [*pages, *list_matching(root / "release-notes", "*.md")]
 
 
 def iter_link_targets(page: Path, text: str) -> Iterator[Path]:

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import path_exists
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices import file, registry
 from strongroom_node.audit.table import DEVICES_MAX, PATH_CHARACTERS_MAX
@@ -106,5 +107,6 @@ def _resolve_file(options: Mapping[str, str]) -> tuple[Mapping[str, str], file.A
     if not configured_path:
         return options, file.AllowedDirectories()
     path = Path(configured_path).resolve()
-    directory = next((parent for parent in path.parents if parent.exists()), path)
+    # Opening the file reports a directory that cannot be inspected.
+    directory = next((parent for parent in path.parents if path_exists(parent, on_error=False)), path)
     return {**options, "file_path": str(path)}, file.AllowedDirectories((directory,))

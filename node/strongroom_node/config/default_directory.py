@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import is_directory, path_exists
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import DATABASE_CREDENTIAL_VARIABLES
 from strongroom_storage.conninfo import ConninfoInvalid, parse_parameters
@@ -33,13 +34,13 @@ def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
     temporary = Path(tempfile.gettempdir(), f"strongroom-{os.getuid()}-{fingerprint}")
     state_home = Path(environ.get("XDG_STATE_HOME") or f"{environ.get('HOME') or '~'}/.local/state")
     # An existing directory may hold records. A container's arbitrary user may have no other place than it.
-    if temporary.is_dir() or not _can_create(state_home):
+    if is_directory(temporary, on_error=True) or not _can_create(state_home):
         return temporary
     return state_home / "strongroom" / fingerprint
 
 
 def _can_create(directory: Path) -> bool:
-    ancestor = next(filter(os.path.exists, (directory, *directory.parents)))
+    ancestor = next((path for path in (directory, *directory.parents) if path_exists(path, on_error=False)), directory)
     return directory.is_absolute() and os.access(ancestor, os.W_OK | os.X_OK)
 
 

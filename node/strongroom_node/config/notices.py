@@ -1,10 +1,10 @@
 """Notices about settings that have no effect, or an effect that the operator may not expect."""
 
-import os
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
 from typing import Any, Final
 
+from strongroom_client.common.paths import is_directory
 from strongroom_node.config import availability
 from strongroom_node.config.addresses import is_remote_http_url
 from strongroom_node.config.availability import find_replacement
@@ -90,7 +90,7 @@ def _report_ignored_in_auto_join(storage: StorageConfig | None) -> Iterator[Conf
 def _report_missing_plugin_directory(
     config: ServerConfig, locations: Mapping[str, SourceLocation]
 ) -> Iterator[ConfigNotice]:
-    if config.plugin_directory and not os.path.isdir(config.plugin_directory):  # noqa: PTH112  -- it never raises
+    if config.plugin_directory and not is_directory(config.plugin_directory, on_error=False):
         yield ConfigNotice(
             "plugin_directory is not a directory, so no plugin can run", locations.get("plugin_directory")
         )

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import is_directory, is_file
 from strongroom_client.decoding import decode_document
 from strongroom_node.config.report import ConfigInvalid, NoticeCollector
 from strongroom_node.hcl import HCLError, Limits, ObjectValue, parse
@@ -74,7 +75,7 @@ def read_path(path: str | Path, environ: Mapping[str, str]) -> list[ConfigSource
         files = list(_list_config_files(Path(path)))
         absolute_path = Path(os.path.abspath(path))  # noqa: PTH100 -- `resolve` would follow the links of a ConfigMap
     except OSError as error:
-        raise ConfigInvalid(f"{path}: {error.strerror}") from None
+        raise ConfigInvalid(f"{error.filename or path}: {error.strerror}") from None
     sources = _read_local_config(environ) if absolute_path in (_LOCAL_CONFIG_FILE, _LOCAL_CONFIG_FILE.parent) else []
     if sources:
         files = [file for file in files if file.name != _LOCAL_CONFIG_FILE.name]
@@ -97,12 +98,12 @@ def _read_local_config(environ: Mapping[str, str]) -> list[ConfigSource]:
 
 def _list_config_files(path: Path) -> Iterator[Path]:
     """Yield the file itself, or a directory's configuration files without hidden files and editor backups."""
-    if not path.is_dir():
+    if not is_directory(path):
         yield path
         return
     for file in sorted(path.iterdir()):
         is_hidden_or_backup = file.name.startswith((".", "#")) or file.name.endswith(("~", "#"))
-        if file.suffix in _SUFFIXES and file.is_file() and not is_hidden_or_backup:
+        if file.suffix in _SUFFIXES and not is_hidden_or_backup and is_file(file):
             yield file
 
 

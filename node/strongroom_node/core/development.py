@@ -7,6 +7,7 @@ from pathlib import Path
 
 import structlog
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.core.bootstrap import build_development_mount
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
@@ -53,5 +54,5 @@ def _list_executables(directory: Path) -> list[PluginBinary]:
     return [
         PluginBinary(name=file.name, kind="", command=file.name, sha256=hashlib.sha256(file.read_bytes()).hexdigest())
         for file in sorted(directory.iterdir())
-        if file.is_file() and os.access(file, os.X_OK)
+        if is_file(file) and os.access(file, os.X_OK)
     ]

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import is_directory, path_exists
 from strongroom_node.handback.errors import HandbackFailed
 from strongroom_node.handback.go_values import encode_json
 from strongroom_node.takeover.errors import Omitted
@@ -44,7 +45,7 @@ def list_conflicting_paths(key: str) -> Iterator[tuple[str, bytes]]:
 
 def require_empty(directory: Path) -> None:
     """Raise HandbackFailed unless the directory is empty, or can be created."""
-    if not directory.exists() and directory.absolute().parent.is_dir():
+    if not path_exists(directory) and is_directory(directory.absolute().parent):
         return
     if names := sorted(path.name for path in directory.iterdir() if path.name != "lost+found"):
         raise HandbackFailed(f"{directory} is not empty: it contains {', '.join(names[:5])}")

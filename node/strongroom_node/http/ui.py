@@ -10,6 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_client.common.paths import walk_files
 from strongroom_node.core.components import Components
 from strongroom_node.http import manual
 from strongroom_node.http.errors import encode_error_body
@@ -49,15 +50,15 @@ class Assets:
 @cache
 def load_assets(*, disable_session_storage: bool) -> Assets:
     """Read and compress all files once, so that a package upgrade on disk cannot mix two versions."""
-    stylesheets = sorted(DIRECTORY.rglob("*.css"), key=lambda path: (path.name != "app.css", path))
-    style = "".join(path.read_text("utf-8") for path in stylesheets)
+    files = sorted(map(Path, walk_files(DIRECTORY)), key=lambda path: (path.name != "app.css", path))
+    style = "".join(path.read_text("utf-8") for path in files if path.suffix == ".css")
     page = (DIRECTORY / "index.html").read_text("utf-8").replace("<style></style>", f"<style>{style}</style>")
     if disable_session_storage:
         page = page.replace("<title>", '<meta name="disable-session-storage">\n<title>', 1)
     uncompressed = dict.fromkeys(
         (ROOT, f"{ROOT}index.html"), EncodedResponse(200, page.encode(), "text/html; charset=utf-8")
     )
-    for module in DIRECTORY.rglob("*.js"):
+    for module in (file for file in files if file.suffix == ".js"):
         path = ROOT + module.relative_to(DIRECTORY).as_posix()
         uncompressed[path] = EncodedResponse(200, module.read_bytes(), "text/javascript; charset=utf-8")
     compressed = {

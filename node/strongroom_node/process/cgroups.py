@@ -1,9 +1,10 @@
 """The cgroups whose limits apply to this process."""
 
-import os
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
+
+from strongroom_client.common.paths import is_directory
 
 _OWN_CGROUP_FILE: Final = Path("/proc/self/cgroup")
 _CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
@@ -24,7 +25,9 @@ def walk_up_cgroups(v1_controller: str = "") -> Iterator[Path]:
         (hierarchy for hierarchy in hierarchies if v1_controller in hierarchy[0].split(",")), (v1_controller, "/")
     )
     # Controllers that share a hierarchy are mounted at a name like `cpu,cpuacct`, not always with a link for each.
-    mount = _CGROUP_ROOT / (v1_controller if os.path.isdir(_CGROUP_ROOT / v1_controller) else controllers)  # noqa: PTH112 -- never raises
+    mount = _CGROUP_ROOT / (
+        v1_controller if is_directory(_CGROUP_ROOT / v1_controller, on_error=False) else controllers
+    )
     group = PurePosixPath("/", own_path)
     for ancestor in (group, *group.parents):
         yield mount / str(ancestor).lstrip("/")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.journal import SEGMENT_BYTES
 from strongroom_cluster.transfer import ExportedState
 from strongroom_node.config.load import load_config
@@ -73,7 +74,7 @@ class Destination:
 def measure_free_bytes(directory: str) -> int:
     """Return the free space of the disk on which a directory is, or would be created."""
     path = Path(directory).absolute()
-    return shutil.disk_usage(next(ancestor for ancestor in (path, *path.parents) if ancestor.exists())).free
+    return shutil.disk_usage(next(ancestor for ancestor in (path, *path.parents) if path_exists(ancestor))).free
 
 
 class _StateView:

@@ -2,9 +2,9 @@
 
 import asyncio
 from contextlib import closing
-from pathlib import Path
 from typing import Any
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.backup.log_archive.backups import choose_backup
 from strongroom_node.backup.log_archive.download import read_snapshot_meta
 from strongroom_node.backup.log_archive.errors import ArchiveError
@@ -28,7 +28,7 @@ def list_backups(source: str, name_part: str) -> dict[str, Any]:
     """Return the report on the backups whose name contains `name_part`. Raises RecoveryFailed."""
     report = SourceReport()
     with translate_errors(), explain_missing_objects(report):
-        if Path(source).is_file():
+        if "://" not in source and is_file(source):
             raise RecoveryFailed("-list needs a directory or a bucket; use operator raft snapshot inspect for a file")
         with closing(open_object_store(source, report)) as store:
             backups, warnings = asyncio.run(_describe_backups(store, name_part))

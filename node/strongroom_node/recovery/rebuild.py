@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final, cast
 
+from strongroom_client.common.paths import list_matching
 from strongroom_cluster.archive.layout import ArchiveContents
 from strongroom_cluster.formats import PREVIOUS_FORMAT
 from strongroom_node.backup.log_archive.backups import choose_backup
@@ -245,7 +246,12 @@ def _describe_later_files(path: Path) -> Iterator[str]:
     path = path.absolute()
     if (used := parse_snapshot_url(str(path))) is None:
         return
-    snapshots = filter(None, (parse_snapshot_url(str(file)) for file in path.parent.glob("*.snap")))
+    try:
+        files = list_matching(path.parent, "*.snap")
+    except OSError as error:  # the file itself was readable
+        yield f"cannot check {path.parent} for a later snapshot: {error.strerror}"
+        return
+    snapshots = filter(None, (parse_snapshot_url(str(file)) for file in files))
     positions = ((each.started_at, each.index) for each in snapshots if each.backup_name == used.backup_name)
     if any(position > (used.started_at, used.index) for position in positions):
         flags = [f"-from={str(path).removesuffix(used.name)}", f"-backup={used.backup_name}"]

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import list_matching
 from strongroom_storage.backend import Change, Seek
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.backends.resident import RELEASE_INTERVAL_SECONDS
@@ -69,7 +70,7 @@ class ScratchDirectory:
 
     def measure_bytes(self) -> int:
         """Return the size of the stores' files."""
-        return sum(file.stat().st_size for file in self.path.glob("*/*"))
+        return sum(file.stat().st_size for store in self.path.iterdir() for file in list_matching(store, "*"))
 
     def close(self) -> None:
         """Close all stores, without writing what they have buffered."""

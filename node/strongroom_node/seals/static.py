@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.seals.references import ReferenceInvalid, resolve_bytes
 from strongroom_node.seals.registry import SealType
 from strongroom_node.seals.stanza import SealStanza
@@ -73,7 +74,8 @@ def read_key(setting: str, value: str, environment: Mapping[str, str] = os.envir
         raise SealConfigInvalid(f'seal "static": {setting}: {error}') from None
     if key is None and value.startswith("string://"):
         key = _decode_key(value.encode())  # a raw key that starts with this text may already protect a store
-    if key == value.encode() and os.path.isfile(value):  # noqa: PTH113 -- Path.is_file raises for a long name
+    # Any key fails as a relative path if the working directory cannot be entered.
+    if key == value.encode() and is_file(value, on_error=value.startswith("/")):
         raise SealConfigInvalid(
             f'seal "static": {setting} is the name of a file, and that name would be the key: write file://PATH. If a'
             " store was initialized with it, write string://PATH, and then rotate the key"
@@ -108,7 +110,7 @@ def _suggest_fix(value: str) -> str:
     """
     if value.startswith(("file://", "env://")):
         return f"; {value} does not contain such a key (`openssl rand -base64 32` generates a key)"
-    if os.path.isfile(value):  # noqa: PTH113 -- Path.is_file raises for a name that is too long
+    if is_file(value, on_error=False):
         return f"; this is a path: write file://{Path(value).absolute()}"
     if value.startswith("$"):
         return "; to read an environment variable, write env://NAME"

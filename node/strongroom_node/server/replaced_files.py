@@ -5,6 +5,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common.paths import path_exists
 from strongroom_node.version import is_build_replaced
 from strongroom_storage.aligned_timers import sleep_aligned
 
@@ -30,7 +31,7 @@ def list_replaced_code(maps: str) -> set[str]:
 async def warn_of_replaced_files() -> None:
     """Log a warning whenever further files are replaced. Runs until canceled."""
     reported: set[str] = set()
-    while _MAPS_FILE.exists():
+    while path_exists(_MAPS_FILE, on_error=False):
         await sleep_aligned(CHECK_INTERVAL_SECONDS)
         names = list_replaced_code(_MAPS_FILE.read_text(errors="replace"))
         if is_build_replaced():

@@ -3,10 +3,10 @@
 import hashlib
 from collections.abc import Sequence
 from contextlib import suppress
-from pathlib import Path
 
 import structlog
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.seals.deferred import DeferredSeal
@@ -123,7 +123,7 @@ def _hash_credentials(stanzas: Sequence[SealConfig]) -> set[tuple[str, str, byte
         for name in CREDENTIAL_SETTINGS.get(stanza.type, ()):
             value = stanza.settings.get(name, "")
             with suppress(OSError, ReferenceInvalid):
-                if value.startswith("file://") and Path(value.removeprefix("file://")).is_file():  # never read a pipe
+                if value.startswith("file://") and is_file(value.removeprefix("file://")):  # never read a pipe
                     hashes.add((stanza.effective_name, name, hashlib.sha256(resolve_bytes(value)).digest()))
     return hashes
 

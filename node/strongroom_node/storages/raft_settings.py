@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from strongroom_client.common.paths import path_exists
 from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem_file
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.network.join import JoinRejected, validate_address, validate_node_id
@@ -121,7 +122,7 @@ def check_data_belongs_to_node(directory: Path, node_id: str) -> None:
     """
     try:
         owner_id = (directory / DATA_OWNER_FILE).read_text(encoding="utf-8")
-        if owner_id == node_id or not (directory / VOTE_FILE).exists() or find_peers_file(directory) is not None:
+        if owner_id == node_id or not path_exists(directory / VOTE_FILE) or find_peers_file(directory) is not None:
             return
     except FileNotFoundError:
         return
@@ -136,7 +137,7 @@ def check_data_belongs_to_node(directory: Path, node_id: str) -> None:
 def record_data_owner(directory: Path, node_id: str) -> None:
     """Record the node ID that owns an opened data directory. On a full disk, this is deferred to the next start."""
     file = directory / DATA_OWNER_FILE
-    if file.exists() and file.read_text(encoding="utf-8") == node_id:
+    if path_exists(file) and file.read_text(encoding="utf-8") == node_id:
         return
     try:
         replace_file(file, node_id.encode())

@@ -18,6 +18,7 @@ from zlib import crc32
 
 import lmdb
 
+from strongroom_client.common.paths import list_matching, path_exists
 from strongroom_storage.backend import Change, Get, Seek
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
 from strongroom_storage.backends.lmdb_growth import GrowthMeter, find_oldest_reader, measure_disk_bytes
@@ -80,14 +81,14 @@ class LMDBBackend:
         Raises StoreCorrupt, or StoreFull if there is no space for a new store.
         """
         self.file = directory / DATA_FILE
-        if not (read_only or (directory / LOCK_FILE).exists()):
+        if not (read_only or path_exists(directory / LOCK_FILE)):
             directory.mkdir(mode=0o700, exist_ok=True)
             if not has_space_for(directory, _NEW_STORE_BYTES):
                 raise StoreFull(f"no space left for {self.file}")
         self._env = _open_environment(directory, read_only, map_bytes_min, is_durable=is_durable)
         if not read_only:
             self.clear_stale_readers()
-            for old_file in directory.glob(_REPLACED_FILE_PREFIX + "*"):
+            for old_file in list_matching(directory, _REPLACED_FILE_PREFIX + "*"):
                 old_file.unlink()
         self._snapshots: WeakSet[LMDBSnapshot] = WeakSet()
         self._resident_limit = ResidentLimit(self.file)
@@ -495,7 +496,7 @@ class LMDBReadView:
 
 def _open_environment(directory: Path, read_only: bool, map_bytes_min: int, *, is_durable: bool = False) -> Any:
     file = directory / DATA_FILE
-    size = file.stat().st_size if file.exists() else 0
+    size = file.stat().st_size if path_exists(file) else 0
     map_bytes = max(map_bytes_min, 1 << (4 * size).bit_length())
     try:
         return lmdb.open(

@@ -19,6 +19,7 @@ from zlib import crc32
 
 import structlog
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.membership import (
     MEMBERS_MAX,
@@ -100,7 +101,7 @@ class PendingRecovery:
 
 def find_peers_file(directory: Path) -> Path | None:
     """Return the path of `peers.json`, or None if there is none. Raises QuorumRecoveryRejected if there are two."""
-    existing_files = [directory / location for location in _PEERS_FILE_LOCATIONS if (directory / location).exists()]
+    existing_files = [directory / location for location in _PEERS_FILE_LOCATIONS if path_exists(directory / location)]
     if len(existing_files) > 1:
         raise QuorumRecoveryRejected(f"both {existing_files[0]} and {existing_files[1]} exist: remove one")
     return existing_files[0] if existing_files else None

@@ -15,6 +15,7 @@ from zlib import crc32
 
 import structlog
 
+from strongroom_client.common.paths import path_exists
 from strongroom_storage.files import is_disk_full_error, is_file_at, replace_file, sync_directory, write_all
 
 _log = structlog.get_logger("strongroom.raft")
@@ -177,7 +178,7 @@ class FileWatermark:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        is_new = not path.exists()
+        is_new = not path_exists(path)
         self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         if is_new:
             self._write_file(0, bytes(2 * _SECTOR_BYTES), should_sync=True)

@@ -13,6 +13,7 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.network.identity import (
     DUPLICATE_EVENT,
     REASONS,
@@ -223,7 +224,7 @@ class Participation:
         leader = ""
         if not recovery.is_forced and self._credentials is not None:
             leader = await search_for_leader(self._connections, self._log.core.name, recovery, self._timings)
-        if leader or not recovery.peers_file.exists():
+        if leader or not path_exists(recovery.peers_file):
             self._conflict = ClusterConflict.QUORUM_NOT_LOST
             _log.error(
                 "quorum recovery not started",

@@ -13,6 +13,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.auth.jwt.claims import read_user_claim, with_claim
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.cloud.gcp import client as gcp
@@ -108,7 +109,7 @@ def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
 
 
 def _read_key_file(path: str) -> bytes:
-    if not Path(path).is_file():  # a pipe would block the thread
+    if not is_file(path):  # a pipe would block the thread
         raise FileNotFoundError
     with Path(path).open("rb") as file:
         return file.read(gcp.KEY_FILE_CHARACTERS_MAX)

@@ -5,6 +5,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from strongroom_client.common.extras import format_install_hint
+from strongroom_client.common.paths import is_directory
 from strongroom_node.backup.object_stores.buckets import Bucket
 from strongroom_node.backup.object_stores.directory import DirectoryObjectStore
 from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport
@@ -29,8 +30,11 @@ def open_object_store(
     scheme, separator, location = address.partition("://")
     if not separator or scheme == "file":
         directory = Path(os.path.realpath(location if separator else address))
-        if not address or not directory.is_dir():
-            raise BadRequest(f"{address} is not a directory")
+        try:
+            if not address or not is_directory(directory):
+                raise BadRequest(f"{address} is not a directory")
+        except OSError as error:
+            raise BadRequest(f"{address}: {error.strerror}") from error
         return DirectoryObjectStore(directory)
     if scheme not in {"s3", "az", "gs"}:
         raise BadRequest("the address must be a directory, or start with s3://, az:// or gs://")

@@ -13,6 +13,7 @@ from typing import IO, Any, Final, cast
 
 import msgspec
 
+from strongroom_client.common.paths import is_file, is_symlink, path_exists
 from strongroom_node.audit.chain import parse_chain_fields
 from strongroom_node.audit.files.compression import open_decompressed
 from strongroom_node.audit.files.coverage import (
@@ -211,9 +212,9 @@ def _open_log(stack: ExitStack, group: list[str], *, is_expanded: bool) -> Local
     if not hasattr(os, "O_DIRECTORY"):  # Windows cannot open a directory
         return group
     with suppress(OSError, RuntimeError):  # the latter is a loop of symbolic links
-        paths = [path.resolve() if path.is_symlink() else path for path in map(Path, group)]
+        paths = [path.resolve() if is_symlink(path) else path for path in map(Path, group)]
         directory = paths[0].parent
-        if "-" in group or any(path.parent != directory or (path.exists() and not path.is_file()) for path in paths):
+        if "-" in group or any(path.parent != directory or (path_exists(path) and not is_file(path)) for path in paths):
             return group
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         stack.callback(os.close, descriptor)

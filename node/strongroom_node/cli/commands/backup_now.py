@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import is_directory
 from strongroom_client.response import Body
 from strongroom_node.cli.backups import api
 from strongroom_node.cli.command import Command
@@ -67,7 +68,7 @@ def _save_file(context: Context) -> int:
     if not destination or "://" in destination:
         raise UsageFailed("-to must be a file or a directory on this machine. Only a schedule uploads to a bucket")
     path = Path(destination).absolute()
-    if path.is_dir() or destination.endswith("/"):
+    if is_directory(path) or destination.endswith("/"):
         path /= f"strongroom-{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}.snap"
     save_snapshot_file(context, str(path))
     try:

@@ -12,6 +12,7 @@ from threading import Thread
 from typing import Any, Final
 
 from strongroom_client.common.durations import SECOND
+from strongroom_client.common.paths import path_exists
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.sync_client import SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
@@ -66,7 +67,7 @@ def _run_debug(context: Context) -> int:
     is_compressed = flags.get_bool("compress")
     archive_path = directory if directory.name.endswith(".tar.gz") else directory.with_name(directory.name + ".tar.gz")
     directory = directory.with_name(directory.name.removesuffix(".tar.gz"))
-    if is_compressed and os.path.lexists(archive_path):
+    if is_compressed and path_exists(archive_path, follow_symlinks=False):
         raise UsageFailed(f"Error: output already exists: {archive_path}")
     _create_output_directory(directory)
     duration = flags.get_int("duration") / SECOND

@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import path_exists, walk_files
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed
@@ -13,7 +14,8 @@ from strongroom_node.cli.manual_links import find_manual_root, list_manual_files
 def _copy_files(root: Path, target: Path) -> None:
     """Copy `deploy/` to `target`, and the manual that its runbooks link to into `target/docs`."""
     shutil.copytree(root / "deploy", target, copy_function=shutil.copy, dirs_exist_ok=True)
-    destinations = {path: target / path.relative_to(root / "deploy") for path in (root / "deploy").rglob("*")}
+    paths = {*(file, file.parent) for file in map(Path, walk_files(root / "deploy"))}  # a link may name a directory
+    destinations = {path: target / path.relative_to(root / "deploy") for path in paths}
     for path in (*list_manual_files(root / "docs"), *list_release_pages(root)):
         destinations[path] = target / path.relative_to(root)
         destinations[path].parent.mkdir(parents=True, exist_ok=True)
@@ -26,7 +28,7 @@ def _copy_files(root: Path, target: Path) -> None:
 def _write_files(context: Context) -> int:
     target = Path(context.arguments[0] if context.arguments else "deploy")
     try:
-        if target.exists() and any(target.iterdir()):
+        if path_exists(target) and any(target.iterdir()):
             raise CommandFailed(f'Error writing the deployment files: "{target}" is not empty', USAGE_ERROR)
         _copy_files(find_manual_root(), target)
     except OSError as error:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from strongroom_client.common.files import write_atomically
+from strongroom_client.common.paths import is_file
 from strongroom_client.decoding import decode_document
 from strongroom_node.cli.bulk import open_job
 from strongroom_node.cli.command import Command
@@ -60,7 +61,7 @@ class _EditSession:
             try:
                 return self._edit_until_saved(original_content)
             except BaseException:
-                if self._file.is_file() and self._file.read_bytes() != original_content:
+                if is_file(self._file) and self._file.read_bytes() != original_content:
                     self._save_draft()
                 raise
         finally:
@@ -75,7 +76,7 @@ class _EditSession:
                 return self._save_secret()
             except CommandFailed as error:
                 is_interactive = context.streams.stdin.isatty() and not context.flags.get_bool("non-interactive")
-                if not is_interactive or not self._file.is_file() or self._file.read_bytes() == original_content:
+                if not is_interactive or not is_file(self._file) or self._file.read_bytes() == original_content:
                     raise
                 context.streams.print_stderr(f"{error}\n\n{_PROMPT}")
                 reply = context.streams.stdin.readline()

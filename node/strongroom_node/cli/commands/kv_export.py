@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from strongroom_client.common.files import write_atomically
+from strongroom_client.common.paths import is_directory, path_exists
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.kv_folder import read_folder, resolve_argument
 from strongroom_node.cli.commands.kv_path import MOUNT
@@ -45,7 +46,10 @@ def _export_folder(context: Context) -> int:
     directory = Path(context.arguments[1])
     try:
         files = _plan_files(context, secrets, directory, file_format)
-        confirm_plan(context, [f"{'Overwrite' if os.path.lexists(path) else 'Create'} {path}" for path in files])
+        confirm_plan(
+            context,
+            [f"{'Overwrite' if path_exists(path, follow_symlinks=False) else 'Create'} {path}" for path in files],
+        )
         _write_files(files)
     except OSError as error:
         raise CommandFailed(
@@ -58,7 +62,7 @@ def _write_files(files: dict[Path, bytes]) -> None:
     """Create the directories and the files. After an error or Ctrl-C, the writes in progress still complete."""
     for folder in dict.fromkeys(path.parent for path in files):
         for directory in (*reversed(folder.parents), folder):
-            if not directory.is_dir():
+            if not is_directory(directory):
                 directory.mkdir(mode=0o700)
     with ThreadPoolExecutor(WRITER_THREADS) as threads:
         list(threads.map(partial(write_atomically, mode=0o600), map(str, files), files.values()))
@@ -104,14 +108,14 @@ def _check_destination(directory: Path, segments: list[str], *, check_folder: Ca
         raise ValueError(f"Its file name would be longer than {FILE_NAME_BYTES_MAX} bytes.")
     path = directory.joinpath(*segments)
     check_folder(path.parent)
-    if path.is_dir():
+    if is_directory(path):
         raise ValueError(f"A directory is in the way of {path}.")
 
 
 def _check_folder(directory: Path, folder: Path) -> None:
     if not Path(os.path.realpath(folder)).is_relative_to(os.path.realpath(directory)):
         raise ValueError(f"A symbolic link leads {folder} out of the directory.")
-    if any(os.path.lexists(path) and not path.is_dir() for path in (folder, *folder.parents)):
+    if any(path_exists(path, follow_symlinks=False) and not is_directory(path) for path in (folder, *folder.parents)):
         raise ValueError(f"Another file is in the way of {folder}.")
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_client.common.paths import is_directory, is_file, is_symlink
 from strongroom_client.decoding import decode_document
 from strongroom_client.json_text import find_unencodable_key, is_encodable
 from strongroom_node.cli.bulk import open_job
@@ -34,7 +35,7 @@ from strongroom_node.cli.streams import STDIN_LABEL, read_file
 def _import_secrets(context: Context) -> int:
     target = resolve_argument(context)
     source = context.arguments[1]
-    if source and source != "-" and Path(source).is_dir():
+    if source and source != "-" and is_directory(source):
         files = {join_path(target, name): path for name, path in _find_files(context, Path(source)).items()}
     elif not target.key or context.arguments[0].endswith("/"):
         raise UsageFailed(f"{source} is not a directory. To import one file, specify the path of its secret.")
@@ -68,11 +69,10 @@ def _find_files(context: Context, directory: Path) -> dict[str, str]:
     """Return the file of each secret, by the secret's relative name. Raises UsageFailed."""
     files: dict[str, str] = {}
     try:
-        paths = list(_walk_directory(directory))
+        entries = list(_walk_directory(directory))
     except OSError as error:
         raise _build_file_error(str(error.filename), error.strerror) from error
-    for path in paths:
-        is_eligible = not path.name.startswith(".") and not path.is_symlink() and path.is_file()
+    for path, is_eligible in entries:
         try:
             name = decode_file_path(path.relative_to(directory).parts) if is_eligible else None
         except ValueError as error:
@@ -89,13 +89,18 @@ def _find_files(context: Context, directory: Path) -> dict[str, str]:
     return files
 
 
-def _walk_directory(directory: Path) -> Iterator[Path]:
-    """Yield the entries at any depth. Links are not followed: in a cloned directory, one may lead to any file."""
+def _walk_directory(directory: Path) -> Iterator[tuple[Path, bool]]:
+    """Yield the entries at any depth, and whether each is a regular file that is not hidden.
+
+    Links are not followed: in a cloned directory, one may lead to any file.
+    """
     for path in sorted(directory.iterdir()):
-        if path.is_dir() and not path.is_symlink() and not path.name.startswith("."):
+        if path.name.startswith(".") or is_symlink(path):
+            yield path, False
+        elif is_directory(path):
             yield from _walk_directory(path)
         else:
-            yield path
+            yield path, is_file(path)
 
 
 def _build_file_error(path: str, problem: object) -> UsageFailed:

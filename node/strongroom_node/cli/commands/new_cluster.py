@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from strongroom_client.common.paths import path_exists
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
@@ -109,7 +110,7 @@ def _generate(context: Context) -> None:
     for warning in _iter_warnings(directory, generator, written_files):
         context.streams.print_stderr(f"WARNING! {warning}")
     for host in removed_hosts:
-        if (directory.path / host).exists():
+        if path_exists(directory.path / host, on_error=True):
             context.streams.print_stderr(f"WARNING! {directory.path / host} remains, with data or edited files.")
     result = "Success! Wrote the cluster's files to" if written_files else "Nothing was changed in"
     context.streams.print_line(f"{result} {directory.path}\nNodes: {', '.join(settings.hosts)}")

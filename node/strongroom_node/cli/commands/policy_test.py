@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from importlib import import_module
 from typing import Final
 
+from strongroom_client.common.paths import is_directory
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.policy_explain import read_text
 from strongroom_node.cli.context import Context
@@ -47,10 +48,10 @@ def _run_tests(context: Context) -> int:
 
 def _list_files(path: str) -> Iterator[str]:
     """Yield `path` if it is a file. If it is a directory, yield the HCL and JSON files in it, recursively."""
-    if not os.path.isdir(path):  # noqa: PTH112 -- pathlib costs 5 ms
+    if not is_directory(path, on_error=False):  # reading it reports the error
         yield os.path.normpath(path)
         return
-    for directory, subdirectories, names in os.walk(path, onerror=_raise_unreadable):
+    for directory, subdirectories, names in os.walk(path, onerror=_raise_unreadable):  # noqa: TID251 -- raises
         subdirectories[:] = sorted(name for name in subdirectories if not name.startswith("."))
         for name in sorted(names):
             if name.lower().endswith((".hcl", ".json")) and not name.startswith("."):

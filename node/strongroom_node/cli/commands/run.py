@@ -4,6 +4,7 @@ import os
 import sys
 from typing import Final
 
+from strongroom_client.common.paths import path_exists
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import UsageFailed
@@ -63,7 +64,8 @@ def _list_allowed_names(context: Context) -> list[str]:
     home = context.home
     directories = (context.environment.get("XDG_CONFIG_HOME", ""), f"{home}/.config" if home else "")
     directory = next(filter(os.path.isabs, directories), "")  # a relative one would be inside the clone
-    if directory and os.path.lexists(path := f"{directory}/strongroom/run.hcl"):
+    path = f"{directory}/strongroom/run.hcl"
+    if directory and path_exists(path, follow_symlinks=False, on_error=False):  # HOME may belong to another user
         from strongroom_node.cli.launcher.allowances import load_allowed_names
 
         names += load_allowed_names(path)

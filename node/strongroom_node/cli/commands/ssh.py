@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
+from strongroom_client.common.paths import path_exists
 from strongroom_client.response import Response
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
@@ -88,7 +89,7 @@ def _find_key_files(context: Context) -> tuple[str, str]:
     """Return the private and public key paths from the flags, or else those of the first default key that exists."""
     directory = os.path.join(context.home, ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
     paths = [os.path.join(directory, name) for name in DEFAULT_KEY_FILES]  # noqa: PTH118
-    default_path = next((path for path in paths if os.path.exists(f"{path}.pub")), paths[0])  # noqa: PTH110
+    default_path = next((path for path in paths if path_exists(f"{path}.pub", on_error=False)), paths[0])
     public_key_path = context.flags.get_string("public-key-path") or f"{default_path}.pub"
     return context.flags.get_string("private-key-path") or public_key_path.removesuffix(".pub"), public_key_path
 

@@ -9,6 +9,7 @@ from typing import Final
 
 from strongroom_client.common.durations import SECOND
 from strongroom_client.common.files import write_atomically
+from strongroom_client.common.paths import is_file
 from strongroom_client.decoding import decode_document
 from strongroom_client.errors import ClientError
 from strongroom_client.response import Body
@@ -161,7 +162,7 @@ async def _follow_source(context: Context, job: ImportJob, source: ReadOnlyServe
         stop.set()
 
     def refresh_token() -> None:
-        if os.path.isfile(context.flags.get_string("from-token-file")):  # noqa: PTH113 -- a pipe can be read only once
+        if is_file(context.flags.get_string("from-token-file"), on_error=False):  # a pipe can be read only once
             source.token = _read_source_token(context)
 
     for signal_number in _STOP_SIGNALS:

@@ -5,6 +5,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, NoReturn
 
+from strongroom_client.common.paths import is_directory
 from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.process.tree.execution import execute_program
 
@@ -43,6 +44,6 @@ def find_program(arguments: Sequence[str], environment: Mapping[str, str]) -> Pr
     path = shutil.which(name, path=search_path)
     if path is not None:
         return Program(path, arguments)
-    if shutil.which(name, os.F_OK, search_path) or (os.sep in name and os.path.isdir(name)):  # noqa: PTH112 -- pathlib costs 5 ms
+    if shutil.which(name, os.F_OK, search_path) or (os.sep in name and is_directory(name, on_error=False)):
         raise CommandFailed(f"Cannot run {name}: it is not an executable file", EXIT_NOT_EXECUTABLE)
     raise CommandFailed(f"Cannot run {name}: command not found", EXIT_NOT_FOUND)

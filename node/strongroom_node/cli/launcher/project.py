@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from strongroom_client.common.paths import path_exists
 from strongroom_client.decoding import decode_document
 from strongroom_node import hcl
 from strongroom_node.cli.errors import UsageFailed
@@ -62,14 +63,14 @@ def list_project_directories() -> list[Path]:
     directories = []
     for directory in (Path.cwd(), *Path.cwd().parents):
         directories.append(directory)
-        if os.path.lexists(directory / ".git"):
+        if path_exists(directory / ".git", follow_symlinks=False, on_error=True):  # never search beyond a possible root
             break
     return directories
 
 
 def _find_file() -> Path:
     for directory in list_project_directories():
-        if os.path.lexists(directory / FILE_NAME):
+        if path_exists(directory / FILE_NAME, follow_symlinks=False, on_error=True):  # reading it reports the error
             return directory / FILE_NAME
     raise UsageFailed(f"No {FILE_NAME} was found in this directory or its parents. Create one, or use only -path.")
 

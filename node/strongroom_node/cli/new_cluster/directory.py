@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_client.common.files import sync_directory, write_atomically
+from strongroom_client.common.paths import is_symlink
 from strongroom_client.decoding import decode_document
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.new_cluster.settings import STATE_FILE, CARotation, ClusterSettings
@@ -205,7 +206,7 @@ class OutputDirectory:
     def _read_from_disk(self, name: str) -> bytes | None:
         file = self.path / name
         for path in (file.parent, file):
-            if path.is_symlink():
+            if is_symlink(path):
                 raise UsageFailed(f"{path} is a symbolic link, which could lead outside the directory")
         try:
             return file.read_bytes()

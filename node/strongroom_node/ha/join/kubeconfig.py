@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import yaml
 
+from strongroom_client.common.paths import is_file
 from strongroom_client.common.urls import is_https
 from strongroom_node.sdk import web
 from strongroom_node.sdk.crypto.certificates import load_certificate
@@ -45,7 +46,7 @@ def load_client(kubeconfig: str, environ: Mapping[str, str]) -> KubernetesClient
 
 def _is_file(path: Path) -> bool:
     try:
-        return path.is_file()
+        return is_file(path)
     except PermissionError:  # a container's HOME often belongs to another user
         return False
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from strongroom_client.common.paths import list_matching, path_exists
 from strongroom_cluster.disks.reserve import RESERVE_BYTES
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN
@@ -70,11 +71,11 @@ def _measure_directory(target: _Target) -> _DirectorySample:
 
 def _measure_log(target: _Target, sample: _DirectorySample) -> _DirectorySample:
     directory, log_name, rotation = target
-    if not sample.is_writable and not (directory / log_name).exists():
+    if not sample.is_writable and not path_exists(directory / log_name):
         return sample._replace(error=f"{directory} is not writable")
     if not stat.S_ISREG((directory / log_name).lstat().st_mode):
         return sample._replace(error=f"{directory / log_name} is not a regular file")
-    if not os.access(directory / log_name, os.W_OK) and (directory / log_name).exists():
+    if not os.access(directory / log_name, os.W_OK) and path_exists(directory / log_name):
         return sample._replace(error=f"{directory / log_name} is not writable")
     names = list(select_device_names(log_name, os.listdir(directory))) if rotation else []  # noqa: PTH208 -- only names
     if rotation is None or not names:
@@ -94,7 +95,7 @@ def _measure_log(target: _Target, sample: _DirectorySample) -> _DirectorySample:
 
 def _list_backlog_files(directory: Path) -> list[Path]:
     with suppress(OSError):
-        return sorted(directory.glob("*.log"))[:DEVICES_MAX]
+        return list_matching(directory, "*.log")[:DEVICES_MAX]
     return []
 
 

@@ -13,6 +13,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_public_key
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.sdk.crypto.keys import check_key_algorithm, load_subject_key
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 from strongroom_storage.memory_file import expose_as_file
@@ -160,7 +161,8 @@ def load_certificate_files(context: ssl.SSLContext, certificate: str | Path, key
 @contextmanager
 def _open_pem(file: str | Path) -> Iterator[str | Path]:
     """Yield a path that OpenSSL can parse: the file itself, or an in-memory copy if its lines end in CR alone."""
-    content = Path(file).read_bytes() if Path(file).is_file() else b""  # a pipe can be read only once
+    # A pipe can be read only once, and OpenSSL reports a path that it cannot open.
+    content = Path(file).read_bytes() if is_file(file, on_error=False) else b""
     normalized = _normalize_line_endings(content)
     if normalized == content:
         yield file

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 import structlog
 
+from strongroom_client.common.paths import path_exists
 from strongroom_node.sdk.acme.client import ACMEClient
 from strongroom_node.sdk.acme.errors import ACMEError, ACMERejected
 from strongroom_node.sdk.acme.keys import AccountKey, PrivateKey, decode_key, generate_key, parse_key
@@ -77,7 +78,7 @@ class ListenerAccount:
 
     def _load_own_key(self) -> PrivateKey:
         file = self._settings.account_key_file
-        if not file.exists():
+        if not path_exists(file):
             store_key_pair(file, generate_key("ec-256"), "")
         try:
             return parse_key(file.read_text(encoding="ascii", errors="ignore"))

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
+from strongroom_client.common.paths import list_matching, path_exists
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.sdk.acme.resources import list_dns_names
 from strongroom_node.server.acme.certificate import ACMECertificate
@@ -67,11 +68,11 @@ def _copy_previous_certificate(settings: ACMESettings) -> None:
     """After a change of the settings, keep serving the latest certificate for one of the names until it is replaced."""
     file = settings.certificate_file
     with suppress(OSError):  # the bootstrap certificate reports an unusable directory
-        if file.exists():
+        if path_exists(file):
             return
         candidates = [
             (certificate.not_valid_after_utc, other_file)
-            for other_file in file.parent.glob("acme-*.pem")
+            for other_file in list_matching(file.parent, "acme-*.pem")
             if (certificate := load_stored_certificate(other_file)) is not None
             and not is_self_signed(certificate)
             and not set(settings.names).isdisjoint(list_dns_names(certificate))

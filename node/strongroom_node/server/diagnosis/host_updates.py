@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import list_matching
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis.finding import Finding, warning
 
@@ -26,7 +27,7 @@ def check_host_updates(config: ServerConfig) -> Iterator[Finding]:
     needrestart_file = ETC / "needrestart/needrestart.conf"
     drop_in_directory = ETC / "needrestart/conf.d"
     if (text := _read_files(needrestart_file)) and not _NEEDRESTART_EXCLUSION.search(
-        text + _read_files(*drop_in_directory.glob("*.conf"))
+        text + _read_files(*_list_files(drop_in_directory, "*.conf"))
     ):
         yield warning(
             "updates",
@@ -36,7 +37,7 @@ def check_host_updates(config: ServerConfig) -> Iterator[Finding]:
         )
     if any(seal.type != "shamir" and not seal.disabled for seal in config.seals):
         return
-    apt_files = sorted(path for path in ETC.glob("apt/apt.conf.d/*") if _APT_FILE_NAME.fullmatch(path.name))
+    apt_files = [path for path in _list_files(ETC / "apt/apt.conf.d", "*") if _APT_FILE_NAME.fullmatch(path.name)]
     apt_values = _APT_REBOOT.findall(_read_files(*apt_files, ETC / "apt/apt.conf"))
     if apt_values and apt_values[-1].lower() in _APT_TRUE:
         repair = f'Set Unattended-Upgrade::Automatic-Reboot "false" in {ETC}/apt/apt.conf.d, or use auto-unseal.'
@@ -44,6 +45,12 @@ def check_host_updates(config: ServerConfig) -> Iterator[Finding]:
     if _DNF_REBOOT.search(_read_files(dnf_file := ETC / "dnf/automatic.conf")):
         repair = f"Set reboot = never in {dnf_file}, or use auto-unseal."
         yield warning("updates", _REBOOT_TEXT.format(program="dnf-automatic"), repair)
+
+
+def _list_files(directory: Path, pattern: str) -> list[Path]:
+    with suppress(OSError):  # only root may read some of these directories
+        return list_matching(directory, pattern)
+    return []
 
 
 def _read_files(*paths: Path) -> str:

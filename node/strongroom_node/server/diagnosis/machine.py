@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.paths import is_directory, is_file, path_exists
 from strongroom_cluster.disks.reserve import RESERVE_BYTES, compute_reserved_disk_bytes
 from strongroom_node.audit.devices.file import get_file_path
 from strongroom_node.config.report import ConfigInvalid
@@ -64,7 +65,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
     if finding := check_directory(directory) or check_readability(directory):
         yield finding
         return
-    if directory.is_dir() and (owner := directory.stat().st_uid) != os.geteuid():
+    if is_directory(directory) and (owner := directory.stat().st_uid) != os.geteuid():
         text = f"{directory} is owned by UID {owner}, but this command runs as UID {os.geteuid()}"
         yield warning("storage", text, "Run it as the server's user: other users have different permissions.")
     raft = None if config.storage is None else config.storage.raft
@@ -111,7 +112,7 @@ def check_other_paths(config: ServerConfig) -> Iterator[Finding]:
 def _check_writable(component: str, directory: Path, *, may_be_missing: bool = False) -> Finding | None:
     existing = find_existing_ancestor(directory) if may_be_missing else directory
     repair = f"install -d -m 0750 -o USER_OF_THE_SERVER {directory}"
-    if not existing.is_dir():
+    if not is_directory(existing, on_error=True):
         return failure(component, f"{directory} does not exist", repair)
     return None if os.access(existing, os.W_OK | os.X_OK) else _report_unwritable(component, directory, repair)
 
@@ -133,7 +134,7 @@ def check_audit_stanzas(config: ServerConfig) -> Iterator[Finding]:
             continue
         path = Path(file_path)
         existing_path = find_existing_ancestor(path)
-        is_expected_kind = existing_path.is_file() if existing_path == path else existing_path.is_dir()
+        is_expected_kind = (is_file if existing_path == path else is_directory)(existing_path, on_error=False)
         if not is_expected_kind or not os.access(existing_path, os.R_OK | os.W_OK):
             repair = f"Set another file_path, or: install -d -m 0750 -o USER_OF_THE_SERVER {path.parent}"
             yield _report_unwritable("audit", path, repair, f"{declaration.location}: ")
@@ -142,7 +143,7 @@ def check_audit_stanzas(config: ServerConfig) -> Iterator[Finding]:
 def check_directory(directory: Path) -> Finding | None:
     """Return a failure if a directory can be neither used nor created, otherwise None."""
     ancestor = find_existing_ancestor(directory)
-    if not ancestor.is_dir():
+    if not is_directory(ancestor, on_error=True):
         return failure("storage", f"{ancestor} is a file, not a directory", "Set another path, or move the file.")
     if not os.access(ancestor, os.W_OK | os.X_OK):
         repair = f"install -d -m 0700 -o USER_OF_THE_SERVER {directory}"
@@ -156,9 +157,9 @@ def check_readability(
     directory: Path, may_read: Callable[[Path], bool] = lambda path: os.access(path, os.R_OK)
 ) -> Finding | None:
     """Return a failure for the first unreadable path in a directory, such as one left by a server run as root."""
-    for parent, directories, files in os.walk(directory):
+    for parent, directories, files in os.walk(directory):  # noqa: TID251 -- the loop finds what it would skip
         for path in (Path(parent, name) for name in (*directories, *files) if name != _LOST_AND_FOUND):
-            if not may_read(path) and path.exists():  # a running server may have just deleted the file
+            if not may_read(path) and path_exists(path, on_error=True):  # a running server may have just deleted it
                 return failure(
                     "storage", f"{path} cannot be read by this user", _CHOWN_HINT.format(directory=directory)
                 )
@@ -166,9 +167,9 @@ def check_readability(
 
 
 def find_existing_ancestor(path: Path) -> Path:
-    """Return the path if it exists, otherwise its nearest existing ancestor."""
+    """Return the path if it exists, otherwise its nearest existing ancestor, or the one that causes an error."""
     path = path.absolute()
-    while not os.path.exists(path) and path != path.parent:  # noqa: PTH110 -- as in `_check_writable`
+    while not path_exists(path, on_error=os.access(path.parent, os.X_OK)) and path != path.parent:
         path = path.parent
     return path
 

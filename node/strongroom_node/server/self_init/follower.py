@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 import structlog
 
+from strongroom_client.common.paths import path_exists
 from strongroom_node.ha.join.bootstrap_election import BootstrapElection, NodeState, is_deferral_requested
 from strongroom_node.runtime.core import Core
 from strongroom_node.server.self_init.polling import REPORT_FIELD, poll_nodes, read_storage_state, select_poll_interval
@@ -30,7 +31,7 @@ class SelfInitFollower:
         self._file = directory / DEFERRAL_FILE
         self._election = BootstrapElection(core.cluster.node_id, random_uuid(), has_stanzas=False)
         self._has_deferred = False
-        if self._file.exists():
+        if path_exists(self._file):
             self._publish_deferral()
 
     async def run(self) -> None:

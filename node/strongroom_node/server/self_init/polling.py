@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from strongroom_client.common.paths import path_exists
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
@@ -192,6 +193,6 @@ async def precheck_stanzas(config: ServerConfig, environ: Mapping[str, str]) -> 
     evaluator = ValueEvaluator(environ)
     directory = get_storage_directory(config)
     is_local = config.storage is not None and config.storage.type in {"file", "raft"}
-    if is_local and directory is not None and not (directory.exists() and any(directory.iterdir())):
+    if is_local and directory is not None and not (path_exists(directory) and any(directory.iterdir())):
         await check_stanzas_unless_joining(config, evaluator)
     return evaluator

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import asdict, replace
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.core.denied_objects import find_denied_paths
@@ -217,11 +218,11 @@ def _load_ca_certificates(file: str, directory: str) -> str:
     if not file and not directory:
         return ""
     try:
-        if file and not FilePath(file).is_file():
+        if file and not is_file(file):
             raise BadRequest("ca_file is not a file on the active node; specify its absolute path on the server")
         paths = [*([FilePath(file)] if file else []), *(sorted(FilePath(directory).iterdir()) if directory else [])]
         blocks: dict[str, None] = {}
-        for path in filter(FilePath.is_file, paths):
+        for path in filter(is_file, paths):
             with path.open("rb") as stream:
                 blocks |= dict.fromkeys(_CERTIFICATE.findall(stream.read(16 * CA_BYTES_MAX).decode("latin-1")))
         pem = "\n".join(blocks)

@@ -1,12 +1,12 @@
 """`sys/plugins/catalog`: the built-in types, and the registration of external plugins."""
 
-import os
 import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.core.mounts.external import (
     KINDS,
     ExternalCatalog,
@@ -182,7 +182,11 @@ async def _register_plugin(engine: SystemEngine, request: Request, kind: str) ->
     directory = catalog.host.settings.directory
     if not directory:
         raise BadRequest("could not set plugin, plugin directory is not configured: set plugin_directory")
-    if not await engine.system.run_blocking(os.path.isfile, f"{directory}/{binary.command}"):
+    try:
+        has_file = await engine.system.run_blocking(is_file, f"{directory}/{binary.command}")
+    except OSError as error:
+        raise BadRequest(f'error while validating the command path "{binary.command}": {error.strerror}') from error
+    if not has_file:
         raise BadRequest(f'error while validating the command path: plugin_directory has no file "{binary.command}"')
     binary = replace(binary, kind=kind or await _detect_kind(catalog, binary))
     binary, warning = await _apply_reported_version(catalog, binary)

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from strongroom_client.common.paths import is_file, path_exists
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import ProtobufFields
 from strongroom_node.takeover.formats.bolt import BoltFile
@@ -51,7 +52,7 @@ class RaftDirectoryReader:
 
     def _check_log(self) -> None:
         path = self._directory / "raft" / "raft.db"
-        if not path.exists():
+        if not path_exists(path):
             self._report.add_change(_REPORT_PATH, "without raft/raft.db, writes that were not applied yet are unknown")
             return
         with _open_database(path) as log:
@@ -86,7 +87,7 @@ def _strip_msgpack_header(value: bytes) -> bytes:
 @contextmanager
 def _open_database(path: Path) -> Iterator[BoltFile]:
     """Open a file with bbolt's shared lock, which also keeps the old server from starting."""
-    if not path.is_file():
+    if not is_file(path):
         raise TakeoverFailed(f"the old storage has no file {path}: use -from-snapshot, or run this on an old node")
     with path.open("rb") as file:
         try:

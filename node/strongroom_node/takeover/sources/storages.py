@@ -9,6 +9,7 @@ from collections.abc import Callable, Generator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_client.common.paths import is_directory, is_file, is_symlink, path_exists
 from strongroom_cluster.mysql import connection as mysql
 from strongroom_cluster.postgresql import connection as postgresql
 from strongroom_cluster.postgresql.address import parse_connection_url
@@ -48,14 +49,16 @@ def _read_tree(path: Path, prefix: bytes) -> RecordStream:
     Directory entries are not sorted, so that they need not be held in memory.
     """
     name = os.fsencode(path.name)
-    if path.is_dir():
+    if is_symlink(path) and not path_exists(path):
+        raise TakeoverFailed(f"the source is incomplete: {path} is a link to {path.readlink()}, which does not exist")
+    if is_directory(path):
         if prefix.count(b"/") >= _DEPTH_MAX:
             raise TakeoverFailed(f"the source has more than {_DEPTH_MAX} levels of directories: {path}")
         with os.scandir(path) as entries:
             for entry in entries:
                 yield from _read_tree(path / entry.name, prefix + name + b"/")
     elif name.startswith(b"_"):
-        if not path.is_file() or path.stat().st_size > RECORD_BYTES_MAX:
+        if not is_file(path) or path.stat().st_size > RECORD_BYTES_MAX:
             raise TakeoverFailed(f"the source is corrupt: {path} is too large, or is not a regular file")
         try:
             # A crash leaves an empty file. It cannot be decrypted, so the takeover omits the record, which the

@@ -4,6 +4,7 @@ import os
 import ssl
 from dataclasses import replace
 
+from strongroom_client.common.paths import path_exists
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.engines.database.plugins.port import TLSFiles
 from strongroom_node.sdk.crypto.certificates import load_certificate, trust_certificates
@@ -54,6 +55,6 @@ def uses_default_client_certificate(mode: str, files: TLSFiles) -> bool:
     """Return whether asyncpg would load libpq's default client certificate, which belongs to the node's OS user."""
     if mode not in {"allow", "prefer"} or files.ca_certificates or files.certificate:
         return False
-    # Unlike `Path`, these functions do not raise if the user has no home directory.
+    # The user may have no home directory, or one that it cannot enter.
     default = os.path.expanduser("~/.postgresql/postgresql.crt")  # noqa: PTH111
-    return bool(os.environ.get("PGSSLCERT")) or os.path.exists(default)  # noqa: PTH110
+    return bool(os.environ.get("PGSSLCERT")) or path_exists(default, on_error=False)

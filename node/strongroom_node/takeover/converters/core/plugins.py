@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_client.common.paths import is_file
 from strongroom_node.core.mounts.external import (
     KINDS,
     Executable,
@@ -107,7 +108,7 @@ def _hash_file(conversion: Conversion, name: str) -> str:
         return ""
     try:
         path = Path(conversion.config.plugin_directory, resolve_command(conversion.config.plugin_directory, name))
-        if not path.is_file():
+        if not is_file(path):
             return ""
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
