@@ -84,7 +84,14 @@ def test_selected_secrets_are_moved_only_after_the_plan_is_confirmed(tab, api):
     select(tab, "a", "sub/")
     tab.click("Move")
     tab.page.get_by_label("Destination folder").fill(f"{mount}/new")
-    tab.click("Show plan")
+
+    def report_synced_secret(route):
+        body = route.fetch().json()
+        route.fulfill(json=body | {"data": body["data"] | {"unsynced": 1}})
+
+    with tab.page.route("**/v1/sys/move", report_synced_secret):
+        tab.click("Show plan")
+        expect(tab.page.get_by_role("dialog")).to_contain_text("Sync will delete the cloud copies of 2 secrets")
     expect(tab.page.get_by_role("dialog")).to_contain_text(f"“{policy}” will no longer be able to read 1 secret")
     assert api.read(f"{mount}/data/a")
     tab.click("Move")

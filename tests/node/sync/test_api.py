@@ -169,6 +169,16 @@ async def test_a_moved_mount_keeps_its_remote_names_and_a_moved_secret_is_unsync
     assert (await synced.settle(), store.read_values()) == (["UNSYNCED"], {})
 
 
+@pytest.mark.parametrize(("copy", "count"), [(False, 1), (True, 0)])
+async def test_plan_of_a_move_counts_the_secrets_whose_copies_are_deleted(synced, node, copy, count):
+    await synced.write("db", n=1)
+    await node.request("update", "sys/mounts/new", type="kv", options={"version": "2"})
+    plan = await node.request(
+        "update", "sys/move", "root", {"from": "kv/", "to": "new/", "copy": copy, "dry_run": True}
+    )
+    assert (plan.data["secrets"], plan.data["unsynced"]) == (2, count)
+
+
 @pytest.mark.parametrize("prefix", ["", "team/"])
 async def test_all_secrets_are_synced_again_after_a_snapshot_restore(sync, node, store, prefix):
     await create_namespaces(node, "team")

@@ -24,7 +24,9 @@ async def cli(node, tmp_path):
     listener = build_listener(node.core, port=port)
     await listener.start()
     environment = {"HOME": str(tmp_path), "VAULT_ADDR": f"http://127.0.0.1:{port}", "VAULT_TOKEN": "root"}
-    yield lambda line, stdin=b"", **variables: run_command(f"sync {line}", environment | variables, stdin)
+    yield lambda line, stdin=b"", group="sync", **variables: run_command(
+        f"{group} {line}", environment | variables, stdin
+    )
     await listener.drain(0)
 
 
@@ -51,6 +53,16 @@ async def test_destination_write_reads_the_credential_from_stdin_not_argv_and_wo
     assert (await cli("destination list -ns=team -format=json")).json == [MAIN]
     assert "does not exist" in (await cli(f"destination read {MAIN}")).err
     assert "TYPE/NAME" in (await cli("destination read ../config")).err
+
+
+async def test_plan_of_a_move_warns_of_the_deleted_copy_and_its_advice_syncs_the_new_path(cli, synced, store):
+    assert "sync" not in (await cli("copy kv/app kv/web", group="kv")).out
+    moved = await cli("move -yes kv/app kv/web", group="kv")
+    assert "will delete the cloud copies of 1 secret" in moved.out
+    advice = moved.out.split('"')[1].partition(" sync ")[2]
+    assert (await cli(advice.replace("DESTINATION", MAIN).replace("PATH", "kv/web"))).code == 0
+    await synced.settle()
+    assert list(store.read_values()) == ["web"]
 
 
 async def test_many_secrets_are_added_together_and_reported_in_order(cli, sync, store):

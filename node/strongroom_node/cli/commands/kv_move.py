@@ -31,6 +31,11 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
             context.streams.print_line(f"Already copied: {format_count(plan['already_copied'], 'secret')}.")
         for line in _describe_policies(plan["policies"]):
             context.streams.print_line(escape_controls(line))
+        if plan.get("unsynced"):  # 0.10.0 omits it
+            context.streams.print_line(
+                f"Secret sync will delete the cloud copies of {format_count(plan['unsynced'], 'secret')}."
+                f' To sync a new path: "{context.program} sync add DESTINATION PATH"'
+            )
     result = {**plan, **_run_batches(context, progress_label, body, plan["secrets"])} if is_confirmed else plan
     if not is_table:
         print_value(

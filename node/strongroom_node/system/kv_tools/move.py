@@ -22,6 +22,7 @@ from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_tools.location import (
     PATH_CHARACTERS_MAX,
@@ -77,7 +78,9 @@ class _CheckedSecret(NamedTuple):
 class _Move:
     """One move or copy request: `scan` collects `checked_secrets`, and `write` transfers them in a transaction."""
 
-    def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation, unbatched_limit: MoveSize) -> None:
+    def __init__(
+        self, caller: KVCaller, source: KVLocation, target: KVLocation, unbatched_limit: MoveSize, sync: SyncStore
+    ) -> None:
         request = caller.request
         self.source, self.target = source, target
         self.is_batched: bool = request.get("batched")
@@ -87,6 +90,9 @@ class _Move:
         self.checked_secrets: list[_CheckedSecret] = []
         self.size = MoveSize()
         self.version_count = self.already_copied_count = 0
+        self.unsynced_count = 0
+        self._sync = sync
+        self._counts_unsynced = request.get("dry_run") and not self.mover.is_copy and bool(sync.list_destinations())
         self._has_hidden_secret = False
         self._now = source.engine.now()
 
@@ -131,6 +137,10 @@ class _Move:
             size.values += value_count
             size.bytes += byte_count
             self.version_count += len(item.secret.versions)
+            if self._counts_unsynced and self._sync.get_secret(
+                build_secret_id(self.source.engine.mount.accessor, name)
+            ):
+                self.unsynced_count += 1
             is_over_limit = is_over_limit or (size.secrets > 1 and size.exceeds(limit))
             if not is_over_limit:
                 self.checked_secrets.append(item)
@@ -224,7 +234,8 @@ async def move_secrets(engine: SystemEngine, request: Request) -> Response:
     if source.path == target.path:
         raise BadRequest(f'"from" and "to" must differ, but both are {source.path}')
     is_rate_limited = components.descendants.has_rate_limit()
-    move = _Move(caller, source, target, RATE_LIMITED_SIZE_MAX if is_rate_limited else UNBATCHED_SIZE_MAX)
+    unbatched_limit = RATE_LIMITED_SIZE_MAX if is_rate_limited else UNBATCHED_SIZE_MAX
+    move = _Move(caller, source, target, unbatched_limit, components.sync)
     move.authorizer.authorize_locations()
     cursor_key = components.tokens.derive_key(KEY_PURPOSE)
     associated_data = msgspec.json.encode(
@@ -243,7 +254,7 @@ async def move_secrets(engine: SystemEngine, request: Request) -> Response:
     data = {"from": source.path, "to": target.path, "already_copied": move.already_copied_count, "next": ""}
     if request.get("dry_run"):
         policies = await list_read_access_changes(engine, caller, source, target, is_copy=move.mover.is_copy)
-        counts = {"secrets": move.size.secrets, "versions": move.version_count}
+        counts = {"secrets": move.size.secrets, "versions": move.version_count, "unsynced": move.unsynced_count}
         return Response(data={**data, **counts, "policies": policies})
     components.descendants.charge_writes(len(move.checked_secrets) * (1 if move.mover.is_copy else 2))
     async with (
@@ -284,6 +295,7 @@ PATHS: Final = (
             "policies": AnyValue(
                 "For a dry run: the policies whose `read` access changes, with name, gains and losses."
             ),
+            "unsynced": Int("For a dry run: the number of synced secrets whose copies in a cloud the move deletes."),
             "next": Text("The cursor for `after`; empty when everything is transferred."),
         },
         reaches=Reach.CHECKED_BY_HANDLER,

@@ -54,7 +54,7 @@ async def test_moved_folder_keeps_all_versions_and_timestamps(node, team, target
     record_count = len(list_records(node, "secret/"))
     plan = await move(node, target=target, copy=copy, dry_run=True)
     assert (plan["secrets"], plan["versions"], await dump_folder(node, target)) == (3, 13, {})
-    assert await move(node, target=target, copy=copy) | {"policies": []} == plan
+    assert await move(node, target=target, copy=copy) | {"policies": [], "unsynced": 0} == plan
     assert await dump_folder(node, target) == team
     assert await dump_folder(node, "secret/team/") == (team if copy else {})
     assert await get(node, "secret/teammate") == "stays"

@@ -92,11 +92,19 @@ function describeReaders(plans) {
 
 const planMove = async (from, to, copy = false) => (await write("sys/move", { from, to, copy, dry_run: true })).data;
 
-function Readers(plans) {
+function SideEffects(plans) {
 	const readers = describeReaders(plans);
-	return readers.length
-		? Notice("warning", readers.join("\n"))
-		: h("p", { class: "muted" }, "No policy gains or loses access.");
+	const unsynced = sum(plans, (plan) => plan.unsynced ?? 0);
+	return [
+		readers.length
+			? Notice("warning", readers.join("\n"))
+			: h("p", { class: "muted" }, "No policy gains or loses access."),
+		unsynced > 0 &&
+			Notice(
+				"warning",
+				`Sync will delete the cloud copies of ${pluralize(unsynced, "secret")}. It does not follow a move.`,
+			),
+	];
 }
 
 // The target folder may have other secrets, so a move is undone secret by secret. Null if there are too many for that.
@@ -142,7 +150,7 @@ export async function confirmTransfer(folder, /** @type {any[]} */ items, { isCo
 				text: `Already ${participle.toLowerCase()} to ${to}`,
 			})),
 		];
-		return { view: () => [Readers(plans), PlanTable(rows)], run: () => batch.run(plans, transfer) };
+		return { view: () => [SideEffects(plans), PlanTable(rows)], run: () => batch.run(plans, transfer) };
 	}
 	const field = {
 		label: isSingle ? "New path" : "Destination folder",
@@ -229,7 +237,7 @@ export function confirmReturn(/** @type {{path: string}[]} */ items, value = for
 		const isBlocked = problems.length > 0 || isTooLarge;
 		const view = () => [
 			isBlocked && Notice("danger", "This cannot be done completely. Select less, or use strongroom kv undo -partial."),
-			moves.length > 0 && Readers(moves),
+			moves.length > 0 && SideEffects(moves),
 			rows.length ? PlanTable(rows) : h("p", null, "Nothing in the selection has changed since then."),
 			warnings.map((warning) => h("p", { class: "help" }, `Note: ${warning}.`)),
 		];
