@@ -7,7 +7,7 @@ from aiobotocore.config import AioConfig
 from aiobotocore.utils import AioIMDSRegionProvider
 from botocore.exceptions import BotoCoreError, ClientError
 
-from strongroom_node.sdk.cloud.aws.session import create_session
+from strongroom_node.sdk.cloud.aws.session import create_session, has_expired_keys
 from strongroom_node.sdk.cloud.aws.transport import SDKTransport
 from strongroom_node.seals.awskms.credentials import KMSCredentialProvider
 from strongroom_node.seals.awskms.failures import classify_error
@@ -36,12 +36,16 @@ class AWSKeyService:
 
     def __init__(self, settings: AWSKMSSettings) -> None:
         self._settings = settings
+        self._open_session()
+        self._account = settings.account
+        self._cached_region = ""
+
+    def _open_session(self) -> None:
+        settings = self._settings
         self._session = create_session(
             region=settings.region, profile=settings.profile, credentials_file=settings.credentials_file
         )
         self._credentials = KMSCredentialProvider(self._session, settings)
-        self._account = settings.account
-        self._cached_region = ""
 
     async def encrypt(self, data_key: bytes) -> WrappedKey:
         """Encrypt a data key. Raises SealUnavailable or SealRefused.
@@ -105,7 +109,17 @@ class AWSKeyService:
                     )
                     return response
         except (BotoCoreError, ClientError, TimeoutError, ValueError) as error:
+            if await self._is_refresh_failure(error):
+                self._open_session()
+                raise SealUnavailable("this node's AWS credentials have expired, and were not refreshed") from None
             raise classify_error(operation, error) from None  # the AWS message may disclose too much
+
+    async def _is_refresh_failure(self, error: Exception) -> bool:
+        """Return whether AWS rejected keys that the SDK has failed to refresh."""
+        if self._settings.access_key or self._settings.web_identity_token_file or not isinstance(error, ClientError):
+            return False
+        is_expired = error.response.get("Error", {}).get("Code") in {"ExpiredToken", "ExpiredTokenException"}
+        return is_expired and await has_expired_keys(self._session)
 
     async def _resolve_region(self) -> str:
         """Return the region from the stanza, the AWS files or the instance metadata, or else Vault's default."""

@@ -15,7 +15,7 @@ from strongroom_client.common.backoff import Backoff
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.aws.codes import OUTAGE_CODES
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
-from strongroom_node.sdk.cloud.aws.session import create_session, resolve_keys
+from strongroom_node.sdk.cloud.aws.session import create_session, has_expired_keys, resolve_keys
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
@@ -206,6 +206,9 @@ async def load_node_credentials(system: SystemView) -> AWSKeys:
     system.require_host_identity("set access_key and secret_key")
     session = await system.run_blocking(_get_sdk_session)  # importing the SDK is slow
     keys = await resolve_keys(session)
+    if keys is not None and await has_expired_keys(session):
+        _get_sdk_session.cache_clear()
+        keys = await resolve_keys(await system.run_blocking(_get_sdk_session))
     if keys is None:
         raise UpstreamFailed(
             "no AWS credentials found: set access_key and secret_key, or give the node an AWS identity"

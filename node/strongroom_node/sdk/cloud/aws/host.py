@@ -7,7 +7,7 @@ from typing import Any
 
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host
-from strongroom_node.sdk.cloud.aws.session import create_session, resolve_keys
+from strongroom_node.sdk.cloud.aws.session import create_session, has_expired_keys, resolve_keys
 from strongroom_node.sdk.cloud.environment import read_variable
 from strongroom_node.sdk.errors import UpstreamFailed
 
@@ -87,6 +87,9 @@ class HostKeys:
         if read_variable("AWS_STS_ENDPOINT") and read_variable("AWS_WEB_IDENTITY_TOKEN_FILE"):
             # The SDK ignores obstore's name, and would send a web identity token that is meant for another STS to AWS.
             raise UpstreamFailed("AWS_STS_ENDPOINT is not supported: rename it to AWS_ENDPOINT_URL_STS")
-        if self._session is None:
-            self._session = await asyncio.to_thread(create_session, region=self._region)
+        if (session := self._session) is not None:
+            keys = await resolve_keys(session)
+            if keys is None or not await has_expired_keys(session):
+                return keys
+        self._session = await asyncio.to_thread(create_session, region=self._region)
         return await resolve_keys(self._session)

@@ -62,3 +62,13 @@ async def resolve_keys(session: Any) -> AWSKeys | None:
         # Its message may quote a response that holds credentials.
         raise UpstreamFailed(f"the AWS SDK cannot load this node's credentials: {type(error).__name__}") from None
     return None if keys is None else AWSKeys(keys.access_key, keys.secret_key, keys.token or "")
+
+
+async def has_expired_keys(session: Any) -> bool:
+    """Return whether the keys that a session has loaded are expired, so that the session must be replaced.
+
+    After a failed refresh, the SDK returns the expired keys for 60 to 90 seconds without trying again. The keys of a
+    new session are usable even if expired: during an outage of its own, EC2 serves such keys, and AWS accepts them.
+    """
+    credentials = await session.get_credentials()
+    return hasattr(credentials, "refresh_needed") and credentials.refresh_needed(0)
