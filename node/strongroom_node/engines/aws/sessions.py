@@ -4,8 +4,10 @@ Their lease is therefore not renewable, and the requested session duration equal
 """
 
 import json
+from datetime import datetime
 from typing import Any, Final
 from urllib.parse import unquote
+from xml.etree import ElementTree as ET
 
 from strongroom_node.engines.aws.engine import IAM, STS, AWSSecretsEngine, Role, normalize_name, translate_rejection
 from strongroom_node.engines.aws.roles import ASSUMED_ROLE, FEDERATION_TOKEN, compact_policy
@@ -14,6 +16,7 @@ from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse, parse_tempora
 from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.intents import Intent
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
@@ -21,6 +24,9 @@ DURATION_SECONDS_MIN: Final = 900
 """The minimum duration that AWS accepts for any type of session."""
 
 DURATION_DEFAULT_SECONDS: Final = 3600.0
+
+CLOCK_SKEW_SECONDS: Final = 60.0
+"""A session that expires at most this much before its lease counts as granted in full, and causes no warning."""
 
 
 async def create_session(engine: AWSSecretsEngine, request: Request, name: str, role: Role) -> Response:
@@ -46,6 +52,7 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
     credentials = parse_temporary_credentials(sts_response)
+    _cap_ttl(intent, sts_response)
     arn = sts_response.findtext(".//{*}Arn", "")
     response_data: dict[str, Any] = {
         "access_key": credentials.access_key,
@@ -61,6 +68,17 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
             f"{DURATION_SECONDS_MIN} seconds"
         )
     return response
+
+
+def _cap_ttl(intent: Intent, sts_response: ET.Element) -> None:
+    """End the lease with the session. STS silently shortens the sessions of an account's root user to an hour."""
+    try:
+        expires_at = datetime.fromisoformat(sts_response.findtext(".//{*}Credentials/{*}Expiration", "")).timestamp()
+    except ValueError:  # the credentials work without it
+        return
+    if (shortfall_seconds := intent.expire_time - expires_at) > CLOCK_SKEW_SECONDS:
+        # STS grants no less than its minimum, so a shorter time means that this node's clock is ahead.
+        intent.shorten(max(DURATION_SECONDS_MIN, int(intent.ttl - shortfall_seconds)), "STS granted a shorter session")
 
 
 async def _build_assume_role_parameters(

@@ -61,6 +61,8 @@ class KeyLease(msgspec.Struct, frozen=True, kw_only=True):
     bindings_digest: str
     requested_at: float
     key_id: str = ""
+    lifetime_seconds: int = 0
+    """How long GCP accepts the key, if an organization policy makes that less than the mount's max TTL; else 0."""
 
     @property
     def account(self) -> AccountName:
@@ -137,6 +139,11 @@ async def _create_leased_key(
         send = partial(creation.send, partial(create_key, engine, account.name, *options))
         key = await engine.retry_while_propagating(account, send, is_pending=gcp_iam.may_be_propagating)
     lease = replace(lease, key_id=key.id)
+    if key.valid_before_time is not None:
+        lifetime_seconds = max(1, int(key.valid_before_time.timestamp() - lease.requested_at))
+        if lifetime_seconds < engine.system.max_lease_ttl():
+            lease = replace(lease, lifetime_seconds=lifetime_seconds)
+            intent.shorten(lifetime_seconds, "an organization policy of GCP limits the lifetime of keys")
     secret.internal = msgspec.to_builtins(lease)
 
     def add_lease(inventory: AccountInventory) -> AccountInventory:
@@ -199,7 +206,8 @@ async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
         with engine.track_request("renew"):
             if not await gcp_iam.has_key(engine.gcp, lease.account, lease.key_id):
                 raise BadRequest("the key no longer exists in GCP")
-    return Response(secret=Secret(KEY_SECRET_TYPE.name, ttl=config.ttl, max_ttl=config.max_ttl))
+    max_ttl = min(filter(None, (config.max_ttl, lease.lifetime_seconds)), default=0.0)
+    return Response(secret=Secret(KEY_SECRET_TYPE.name, ttl=config.ttl, max_ttl=max_ttl))
 
 
 KEY_SECRET_TYPE: Final = SecretType(SERVICE_ACCOUNT_KEY, _revoke_key, renew=_renew_key, account_field="email")

@@ -1,6 +1,7 @@
 """Temporary credentials."""
 
 import json
+import time
 
 import pytest
 from support.servers.server import free_port
@@ -67,6 +68,19 @@ async def test_session_token_with_mfa_requires_and_forwards_the_code(node, aws):
     response = await node.request("read", "aws/creds/r", mfa_code="123456", ttl="5h")
     call = aws.calls[-1]
     assert (call["TokenCode"], call["DurationSeconds"], response.secret.ttl) == ("123456", "1800", 1800)
+
+
+@pytest.mark.parametrize(("kind", "fields"), [("session_token", {}), ("federation_token", {"policy_document": POLICY})])
+async def test_ttl_is_capped_at_the_lifetime_that_sts_grants(node, aws, kind, fields):
+    await write_role(node, kind, default_sts_ttl="12h", **fields)
+    node.time = time.time()  # moto has the real clock
+    assert not (await node.request("read", "aws/creds/r")).warnings
+    aws.is_root_user = True
+    response = await node.request("read", "aws/creds/r")
+    assert response.data["ttl"] == response.secret.ttl == pytest.approx(3600, abs=300)
+    assert "STS" in response.warnings[0]
+    node.time += 7200  # the node's clock is ahead
+    assert (await node.request("read", "aws/creds/r")).secret.ttl == 900
 
 
 async def test_wrong_mfa_code_is_a_bad_request(node, aws):

@@ -147,6 +147,16 @@ async def test_key_is_deleted_when_its_lease_expires(node, gcp, missing_key_stat
     await node.request("update", "sys/leases/revoke", sync=True, **renewal)
 
 
+async def test_lease_and_its_renewals_end_with_a_key_that_gcp_lets_expire(node, gcp):
+    gcp.iam.key_lifetime_seconds = 3600
+    await write_roleset(node, gcp, **KEYS)
+    long, short = [await node.request("update", "gcp/roleset/web/key", ttl=ttl) for ttl in ("8h", "5m")]
+    assert (long.secret.ttl, short.secret.ttl) == (pytest.approx(3600, abs=1), 300)
+    assert "GCP" in long.warnings[0]
+    renewed = await node.request("update", "sys/leases/renew", lease_id=short.secret.lease_id, increment="8h")
+    assert renewed.secret.ttl == pytest.approx(3600, abs=1)
+
+
 @pytest.mark.parametrize("denied_calls", ["DELETE", "DELETE|GET"])
 async def test_denied_key_deletion_is_not_treated_as_already_deleted(node, gcp, denied_calls):
     account = await write_roleset(node, gcp, **KEYS)

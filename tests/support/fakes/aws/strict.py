@@ -38,6 +38,8 @@ class StrictAWS(FakeVault):
     """IAM may truncate a list after any number of members."""
     denied: set[str] = field(default_factory=set)
     """Actions that the caller's policy does not allow."""
+    is_root_user: bool = False
+    """Whether the keys are those of the account's root user, whose sessions STS shortens to an hour."""
 
     @property
     def actions(self) -> list[str]:
@@ -108,6 +110,8 @@ class StrictAWS(FakeVault):
     def _forward(self, received: FakeRequest) -> FakeResponse:
         # moto would reject the markers of `_paginate`.
         body = re.sub(rb"&Marker=\d+", b"", received.body)
+        if self.is_root_user and int(self.calls[-1].get("DurationSeconds", 0)) > 3600:
+            body = re.sub(rb"DurationSeconds=\d+", b"DurationSeconds=3600", body)
         headers = {name: value for name, value in received.headers.items() if name.lower() != "content-length"}
         request = urllib.request.Request(self.moto.address, body, headers)
         try:

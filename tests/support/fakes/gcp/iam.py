@@ -102,6 +102,8 @@ class FakeIAM:
         self.accounts: dict[str, Account] = {}
         self.missing_key_status = 404
         """GCP is known to use 403 as well."""
+        self.key_lifetime_seconds = 0
+        """The organization policy `iam.serviceAccountKeyExpiryHours`; 0 if it is not set."""
 
     def add_account(self, name, permissions=(), project=PROJECT):
         account = Account(f"{name}@{project}.iam.gserviceaccount.com", project, list(permissions))
@@ -172,8 +174,10 @@ class FakeIAM:
         key = self.add_key(account, self._cloud.clock.time())
         key_type = call.body.get("privateKeyType", "TYPE_GOOGLE_CREDENTIALS_FILE")
         content = key.file.encode() if key_type != "TYPE_PKCS12_FILE" else b"PKCS #12"
+        lifetime = self.key_lifetime_seconds
         return (
             key.describe()
+            | {"validBeforeTime": format_time(key.created_at + lifetime) if lifetime else "9999-12-31T23:59:59Z"}
             | call.body
             | {"privateKeyType": key_type, "privateKeyData": base64.b64encode(content).decode()}
         )

@@ -60,6 +60,7 @@ class KeyResource(msgspec.Struct, frozen=True, rename="camel"):
     valid_after_time: datetime | None = None
     private_key_type: str = ""
     private_key_data: str = ""
+    valid_before_time: datetime | None = None
 
     @property
     def id(self) -> str:
