@@ -222,14 +222,6 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         print_note("\nCheck the credentials and the second factor. The user may also be locked out or disabled.")
     elif not context.resolve_token():
         print_note(f'\nNo token was sent. To log in: "{program} login"')
-        if name in {"operator generate-root", "operator rekey"}:
-            family = name.removeprefix("operator ")
-            if family == "generate-root" and context.flags.get_bool("dr-token"):
-                family = "generate-operation-token"
-            print_note(
-                f'If you cannot log in, add "{family}" to enable_unauthenticated_access on the active node,'
-                " and reload it."
-            )
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if "paths" in command.argument_completions and context.arguments else ""
         from strongroom_node.cli.explain_hint import format_explain_hint, is_namespace_missing
@@ -243,6 +235,13 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         if not command.starts_program:
             print_note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
         print_note(f'To check whether the token has expired: "{program} token lookup"')
+    if name in {"operator generate-root", "operator rekey"}:
+        family = name.removeprefix("operator ")
+        if family == "generate-root" and context.flags.get_bool("dr-token"):
+            family = "generate-operation-token"
+        print_note(
+            f'If you cannot log in, add "{family}" to enable_unauthenticated_access on the active node, and reload it.'
+        )
 
 
 def _explain_unsupported_snapshots(context: Context) -> None:

@@ -612,8 +612,9 @@ def test_join_rejects_a_path_in_place_of_pem(strongroom, vault: FakeVault, tmp_p
         (["rekey"], "rekey/init", "rekey"),
     ],
 )
-def test_ceremony_without_a_token_names_the_setting_that_allows_it(strongroom, vault, arguments, path, family) -> None:
+@pytest.mark.parametrize("token", ["", "hvs.gone"])
+def test_denied_ceremony_names_the_setting_that_allows_it(strongroom, vault, arguments, path, family, token) -> None:
     for method in ("GET", "PUT"):
         vault.add_response(method, f"sys/{path}", {"errors": ["permission denied"]}, status=403)
-    outcome = strongroom("operator", *arguments, "-status", VAULT_TOKEN="")
+    outcome = strongroom("operator", *arguments, "-status", VAULT_TOKEN=token)
     assert f'add "{family}" to enable_unauthenticated_access' in outcome.err

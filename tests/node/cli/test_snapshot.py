@@ -79,6 +79,7 @@ def test_restore_describes_the_restored_snapshot(strongroom, vault: FakeVault, t
     outcome = strongroom(*SNAPSHOT, "restore", str(path))
     assert (outcome.out, outcome.err.startswith(success_message), "sealed" in outcome.err) == ("", True, False)
     assert "Tokens that were created after the snapshot are gone." in outcome.err
+    assert "enable_unauthenticated_access" in outcome.err
     outcome = strongroom(*SNAPSHOT, "restore", "-force", str(path))
     assert outcome.err.startswith(success_message)
     assert 'On each node, run: "vault operator unseal"' in outcome.err.replace("\n", " ")

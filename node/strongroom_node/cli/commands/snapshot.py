@@ -30,8 +30,9 @@ DIFFERENT_UNSEAL_KEYS_NOTICE: Final = (
     'snapshot\'s keys. On each node, run: "{program} operator unseal"'
 )
 RESTORED_TOKENS_NOTICE: Final = (
-    'Tokens that were created after the snapshot are gone. If yours no longer works, run "{program} login" or, with '
-    'the snapshot\'s keys, "{program} operator generate-root -init"'
+    'Tokens that were created after the snapshot are gone. If yours no longer works, run "{program} login". If you '
+    'cannot log in, add "generate-root" to enable_unauthenticated_access on the active node, reload it, and run '
+    '"{program} operator generate-root -init", which needs the snapshot\'s keys.'
 )
 _META_LABELS: Final = {"created": "taken at", "cluster_name": "from cluster", "index": "at index"}
 
