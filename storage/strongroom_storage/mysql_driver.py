@@ -1,13 +1,35 @@
 """An aiomysql connection that rejects TLS and authentication downgrades, for the MySQL storage and database engine."""
 
+import getpass
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
-import aiomysql
 from pymysql._auth import ed25519_password
 from pymysql.constants import CLIENT
 from pymysql.err import OperationalError
 
 from strongroom_storage.library_internals import require_internals
+
+
+@contextmanager
+def _ensure_login_name() -> Iterator[None]:
+    """Name the OS user if its UID has no name. aiomysql 0.3.2 looks it up on import, and expects only KeyError."""
+    try:
+        getpass.getuser()
+    except OSError:
+        os.environ["LOGNAME"] = "unknown"
+        try:
+            yield
+        finally:
+            del os.environ["LOGNAME"]
+    else:
+        yield
+
+
+with _ensure_login_name():
+    import aiomysql  # no other module may import it
 
 NO_TLS: Final = 2026
 """The client error code for a connection that needs TLS and has none."""
@@ -20,6 +42,14 @@ _PLUGINS: Final = (b"caching_sha2_password", b"sha256_password", b"mysql_native_
 _CLEARTEXT_PLUGINS: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
 
 require_internals(aiomysql.Connection, "_host", "_process_auth", "_request_authentication")
+require_internals(aiomysql.Cursor, "_show_warnings")
+
+
+class QuietCursor(aiomysql.Cursor):  # type: ignore[misc]  # the driver has no types
+    """A cursor that skips the server's warnings, which the driver would print. They may quote a password."""
+
+    async def _show_warnings(self, conn: Any) -> None:
+        pass
 
 
 class TLSEnforcingConnection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types

@@ -1,6 +1,7 @@
 """`agent generate-config`: write a configuration that passes KV secrets to a program as environment variables."""
 
 import json
+import os
 import re
 import shlex
 from collections.abc import Iterator
@@ -69,7 +70,7 @@ def _generate_config(context: Context) -> int:
     except ValueError as error:
         raise UsageFailed(f"Invalid -exec: {error}") from None
     settings = build_client_settings(context.flags, context.environment)
-    home = context.environment.get("HOME") or Path.home()
+    home = context.environment.get("HOME") or os.path.expanduser("~")  # noqa: PTH111  -- pathlib raises without a home
     text = _CONFIG_TEMPLATE.format(
         token_path=_quote_hcl(get_variable(context.environment, "TOKEN_PATH") or f"{home}/.vault-token"),
         address=_quote_hcl(settings.address),

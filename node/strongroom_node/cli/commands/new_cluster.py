@@ -24,11 +24,18 @@ _ROTATION_STEPS: Final = ("trust", "use", "retire", "undo")
 _EXPIRY_WARNING: Final = timedelta(days=30)
 
 
+def _expand_home(path: str) -> Path:
+    try:
+        return Path(path).expanduser()
+    except RuntimeError:
+        raise UsageFailed(f"the home directory is unknown: replace {path} with an absolute path") from None
+
+
 def _read_input(flags: Flags, name: str, bytes_max: int = _INPUT_BYTES_MAX) -> InputFile | None:
     path = flags.get_string(name)
     if not path:
         return None
-    with Path(path).expanduser().open("rb") as file:
+    with _expand_home(path).open("rb") as file:
         content = file.read(bytes_max + 1)
     if len(content) > bytes_max:
         raise UsageFailed(f"{path} is larger than {bytes_max >> 20} MiB")
@@ -96,7 +103,7 @@ def _generate(context: Context) -> None:
     if not flags.is_set("out"):
         raise UsageFailed("specify the directory with -out")
     hosts = normalize_hosts(context.arguments)
-    directory = OutputDirectory(Path(flags.get_string("out")).expanduser())
+    directory = OutputDirectory(_expand_home(flags.get_string("out")))
     removed_hosts = _stage_removals(flags, hosts, directory)
     settings = _read_settings(flags, hosts, remove_hosts(directory.stored_settings, removed_hosts))
     ca_request = CARequest(_read_input(flags, "ca-cert"), _read_input(flags, "ca-key"), flags.get_string("rotate-ca"))

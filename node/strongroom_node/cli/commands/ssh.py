@@ -25,7 +25,10 @@ _PERMITTED_SSH_FEATURES: Final = ("agent-forwarding", "port-forwarding", "pty", 
 def _run_ssh(context: Context) -> int:
     target, *options = context.arguments
     user, _, host = target.rpartition("@")
-    user = user or getpass.getuser()
+    try:
+        user = user or getpass.getuser()
+    except OSError:
+        raise UsageFailed(f"the local user has no name to log in with: use USER@{host}") from None
     if host.startswith("-") or user.startswith("-"):
         raise UsageFailed(f"{target} is not a host, such as ubuntu@10.0.0.5; put ssh options after the host")
     match context.flags.get_string("mode").lower():

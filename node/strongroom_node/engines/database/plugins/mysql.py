@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
-import aiomysql
 import structlog
 from pymysql.err import Error
 
@@ -31,8 +30,7 @@ from strongroom_node.engines.database.plugins.tls import build_client_context, r
 from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import MYSQL, Statement, quote_sql
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
-from strongroom_storage.library_internals import require_internals
-from strongroom_storage.mysql_driver import TLSEnforcingConnection
+from strongroom_storage.mysql_driver import QuietCursor, TLSEnforcingConnection
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
 _UNREACHABLE_CODES: Final = frozenset({
@@ -58,18 +56,11 @@ _KILL_SESSION_PRIVILEGES: Final = "PROCESS and CONNECTION_ADMIN (CONNECTION ADMI
 
 _log = structlog.get_logger("database")
 
-require_internals(aiomysql.Cursor, "_show_warnings")
-
-
-class _Cursor(aiomysql.Cursor):  # type: ignore[misc]  # the driver has no types
-    async def _show_warnings(self, conn: Any) -> None:
-        """Skip the server's warnings, which the driver would print. They may quote a password."""
-
 
 class MySQLSession:
     """A MySQL session. See `port.DatabaseSession`."""
 
-    def __init__(self, connection: aiomysql.Connection, *, is_mariadb: bool) -> None:
+    def __init__(self, connection: TLSEnforcingConnection, *, is_mariadb: bool) -> None:
         self._connection = connection
         self.server = ServerInfo(may_outlast_timeout=not is_mariadb)  # MySQL applies timeouts only to reads
         session_settings = [
@@ -83,7 +74,7 @@ class MySQLSession:
         self._set_timeouts_sql = f"SET SESSION {', '.join(session_settings)}"
 
     async def _query(self, statement: str) -> tuple[tuple[Any, ...], ...]:
-        cursor = await self._connection.cursor(_Cursor)
+        cursor = await self._connection.cursor(QuietCursor)
         await cursor.execute(statement)
         rows = await cursor.fetchall()
         await cursor.close()
