@@ -38,14 +38,16 @@ def create_botocore_session() -> Any:
     class HostCATransport(URLLib3Session):  # type: ignore[misc]  # the SDK has no annotations
         def _get_ssl_context(self) -> ssl.SSLContext:
             context: ssl.SSLContext = super()._get_ssl_context()
-            context.load_default_certs()
+            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Go, a trusted CA need not be a root
+            if not bundle:
+                context.load_default_certs()
             return context
 
     def send_request(request: Any, **_event: object) -> Any:
-        with closing(HostCATransport(proxies=get_environ_proxies(request.url))) as transport:
+        with closing(HostCATransport(verify=bundle or True, proxies=get_environ_proxies(request.url))) as transport:
             return transport.send(request)
 
     session = get_session()
-    if session.get_config_variable("ca_bundle") is None and "REQUESTS_CA_BUNDLE" not in os.environ:
-        session.register("before-send", send_request)  # botocore has no option that selects a transport
+    bundle = session.get_config_variable("ca_bundle") or os.environ.get("REQUESTS_CA_BUNDLE")
+    session.register("before-send", send_request)  # botocore has no option that selects a transport
     return session

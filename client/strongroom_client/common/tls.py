@@ -28,6 +28,7 @@ def create_client_context(
     `ssl.create_default_context` is not used: it rejects the certificates of many corporate CAs.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Go, a trusted CA need not be a root
     if minimum_version is not None:
         context.minimum_version = minimum_version
     context.check_hostname = verification is Verification.FULL

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.network.tcp_ports import parse_port
 
@@ -44,8 +45,7 @@ def split_server_address(address: str) -> tuple[str, int]:
 
 def load_tls_context(ca_file: str) -> ssl.SSLContext:
     """Create a context that verifies the server's chain and name with the CAs in a file. Raises MySQLSettingInvalid."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context = create_client_context(Verification.FULL, has_own_cas=True)
     try:
         # Bytes outside ASCII can only be a byte order mark or comments.
         context.load_verify_locations(cadata=Path(ca_file).read_text(encoding="ascii", errors="ignore"))

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 
 from strongroom_client.common.paths import path_exists
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.postgresql.tls import SystemTLS, needs_system_cas
+from strongroom_cluster.postgresql.tls import VerifyingTLS, needs_verification
 from strongroom_storage.conninfo import SYSTEM_CAS, Conninfo, ConninfoInvalid, parse_parameters, resolve_parameters
 
 # The connection parameter that each of libpq's environment variables sets.
@@ -41,8 +41,8 @@ class DatabaseAddress:
 
     url: str = field(repr=False)
     servers: tuple[tuple[str, int], ...]
-    system_tls: SystemTLS | None = None
-    """Set if the server is verified with the system's CAs, which a driver URL cannot express."""
+    tls: VerifyingTLS | None = None
+    """Set if the server's certificate is verified."""
 
 
 def parse_connection_url(text: str, environ: Mapping[str, str] = os.environ) -> DatabaseAddress:
@@ -60,13 +60,13 @@ def parse_connection_url(text: str, environ: Mapping[str, str] = os.environ) -> 
         raise ConnectionURLInvalid(info.unsupported)
     _require_files(info)
     try:
-        system_tls = SystemTLS(info) if needs_system_cas(info) else None
+        tls = VerifyingTLS(info) if needs_verification(info) else None
     except (OSError, ValueError) as error:
         raise ConnectionURLInvalid(f"the TLS parameters of connection_url cannot be used: {error}") from error
     login = {"user": info.user, "password": info.password, "dbname": info.dbname, "sslmode": info.sslmode}
     query = {**login, **info.options, **info.settings, "service": "", "servicefile": ""}
     url = "postgresql://?" + urlencode({name: value for name, value in query.items() if value}, quote_via=quote)
-    return DatabaseAddress(url, info.hosts, system_tls)
+    return DatabaseAddress(url, info.hosts, tls)
 
 
 def _read_service(parameters: Mapping[str, str]) -> dict[str, str]:

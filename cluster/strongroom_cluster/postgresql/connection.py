@@ -215,7 +215,7 @@ async def _log_in(
                 host=host,
                 port=port,
                 loop=loop,
-                ssl=address.system_tls and address.system_tls.load_context(),
+                ssl=address.tls and address.tls.load_context(),
                 target_session_attrs="any",  # overrides PGTARGETSESSIONATTRS
                 server_settings={"application_name": application_name},
                 **driver_options,

@@ -102,6 +102,7 @@ def _choose_key_exchanges(context: ssl.SSLContext, names: tuple[str, ...]) -> No
 
 def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> None:
     if settings.client_ca is not None:
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Go, a trusted CA need not be a root
         try:
             trust_file(context, settings.client_ca)
         except (OSError, ssl.SSLError) as error:

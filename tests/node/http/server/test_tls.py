@@ -3,10 +3,12 @@
 import asyncio
 import socket
 import ssl
+from contextlib import suppress
 
 import pytest
 import trustme
 from support.harness.edge import edge, message
+from support.samples.sibling_cas import SIBLING, TRUSTED, TRUSTED_PEM, issue_with_root
 
 from strongroom_node.http.server.tls import TLSInvalid, create_tls_context, reload_certificates
 from strongroom_node.http.settings import TLSSettings
@@ -203,3 +205,16 @@ async def test_pem_files_may_have_any_line_endings(tmp_path, ca, line_end):
     async with edge(tls=tls) as node:
         _, is_served = await connect_and_probe(node, ca, certificate=ca.issue_cert("client"))
     assert is_served
+
+
+@pytest.mark.integration
+async def test_intermediate_client_ca_admits_its_clients_and_none_of_its_sibling(tmp_path, ca):
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
+    (tmp_path / "clients.pem").write_text(TRUSTED_PEM)
+    tls = build_settings(tmp_path, client_ca=tmp_path / "clients.pem", requires_client_certificate=True)
+    async with edge(tls=tls) as node:
+        for _ in range(2):
+            assert (await connect_and_probe(node, ca, certificate=issue_with_root(TRUSTED)))[1]
+            with suppress(ssl.SSLError, ConnectionError, EOFError):
+                assert not (await connect_and_probe(node, ca, certificate=issue_with_root(SIBLING)))[1]
+            node.listener.reload_certificates()

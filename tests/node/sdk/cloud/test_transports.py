@@ -8,6 +8,7 @@ from contextlib import suppress
 import pytest
 import trustme
 from support.fakes.scripted_http import ScriptedServer, respond
+from support.samples.sibling_cas import SIBLING, TRUSTED
 from support.servers.loopback import HOST
 
 from strongroom_client.auth.aws_login import find_aws_keys
@@ -61,12 +62,14 @@ async def call_google(address):
         ("configured", False, False),
         ("configured", True, True),
         ("host", True, False),
+        ("sibling", True, False),
     ],
 )
 async def test_library_trusts_the_hosts_cas_and_its_own_unless_a_bundle_is_configured(
     call, issuer, has_configured_bundle, is_trusted, monkeypatch, tmp_path
 ):
-    cas = {name: trustme.CA(organization_name=name) for name in ("host", "library", "configured")}
+    cas = {name: trustme.CA(organization_name=name) for name in ("host", "library")}
+    cas |= {"configured": TRUSTED, "sibling": SIBLING}  # intermediate CAs
     for name, ca in cas.items():
         ca.cert_pem.write_to_path(tmp_path / name)
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "host"))

@@ -6,6 +6,7 @@ Source: https://www.mongodb.com/docs/manual/reference/command/nav-user-managemen
 
 import asyncio
 import re
+import ssl
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any, Final
@@ -39,6 +40,8 @@ SOCKET_TIMEOUT_SECONDS: Final = 60
 MARK_FIELD: Final = "strongroom_lease"
 """The key in a user's `customData` that holds its ownership mark, which names the mount and the lease."""
 
+_TRUST_SERVER_AUTH: Final = bytes.fromhex("300c300a06082b06010505070301")
+"""OpenSSL's X509_CERT_AUX in DER, whose list of trusted purposes has only id-kp-serverAuth."""
 _USER_NOT_FOUND: Final = 11
 _UNAUTHORIZED: Final = 13
 _AUTHENTICATION_FAILED: Final = 18
@@ -299,12 +302,21 @@ def _build_tls_options(mode: str, tls: TLSFiles, files: ExitStack) -> dict[str, 
     """Return the driver's TLS options, which take only files. As in Vault, a certificate turns TLS on."""
     if not (tls.ca_certificates or tls.certificate):
         return {"tls": False} if mode == "disable" else {"tls": True, "tlsInsecure": mode == "require"}
-    build_client_context("require", tls)  # rejects an encrypted key, for which OpenSSL would prompt
+    context = build_client_context("require", tls)  # rejects an encrypted key, for which OpenSSL would prompt
     options: dict[str, Any] = {"tls": True, "tlsInsecure": mode == "require"}
-    if tls.ca_certificates:
-        options["tlsCAFile"] = files.enter_context(expose_as_file(tls.ca_certificates.encode()))
+    if context and tls.ca_certificates:
+        anchors = "".join(map(_format_trust_anchor, context.get_ca_certs(binary_form=True)))
+        options["tlsCAFile"] = files.enter_context(expose_as_file((anchors + tls.ca_certificates).encode()))
     if tls.certificate:
         options["tlsCertificateKeyFile"] = files.enter_context(
             expose_as_file(f"{tls.certificate}\n{tls.key}\n".encode())
         )
     return options
+
+
+def _format_trust_anchor(der: bytes) -> str:
+    """Return a CA as `openssl x509 -addtrust serverAuth` writes it, so that a chain may end there even below a root.
+
+    The driver takes no TLS context, and its own lacks VERIFY_X509_PARTIAL_CHAIN.
+    """
+    return ssl.DER_cert_to_PEM_cert(der + _TRUST_SERVER_AUTH).replace(" CERTIFICATE-", " TRUSTED CERTIFICATE-")

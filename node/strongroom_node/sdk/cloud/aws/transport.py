@@ -17,6 +17,7 @@ class SDKTransport(AIOHTTPSession):  # type: ignore[misc]  # the SDK has no anno
 
     def _get_ssl_context(self) -> ssl.SSLContext:
         context: ssl.SSLContext = super()._get_ssl_context()
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Go, a trusted CA need not be a root
         if self._verify is True:  # no bundle is configured, so the SDK adds its own
             context.load_default_certs()
         return context
