@@ -20,8 +20,8 @@ def create_requests_session() -> Any:
         # This needs requests 2.32.5. Older releases do not call the method, or omit their own CAs from the context.
         def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> Any:
             host, options = super().build_connection_pool_key_attributes(request, verify, cert)
-            if verify is True:
-                return host, {**options, "ssl_context": create_client_context(Verification.FULL, has_own_cas=False)}
+            if verify:  # urllib3's own context is too strict for many corporate CAs; it loads a bundle into ours
+                options["ssl_context"] = create_client_context(Verification.FULL, has_own_cas=verify is not True)
             return host, options
 
     session = Session()

@@ -3,11 +3,15 @@
 import asyncio
 import os
 import ssl
+import time
 from contextlib import suppress
+from ipaddress import ip_address
 
 import pytest
 import trustme
+from cryptography import x509
 from support.fakes.scripted_http import ScriptedServer, respond
+from support.samples.certificates import SERVER, SampleCA
 from support.samples.sibling_cas import SIBLING, TRUSTED
 from support.servers.loopback import HOST
 
@@ -96,6 +100,21 @@ async def test_library_trusts_the_hosts_cas_and_its_own_unless_a_bundle_is_confi
         with suppress(CredentialsUnavailable, SealError, UpstreamFailed):
             await call(address)
     assert bool(server.requests) == is_trusted
+
+
+@pytest.mark.integration
+async def test_requests_ca_bundle_may_have_a_ca_that_fails_strict_verification(monkeypatch, tmp_path):
+    ca = SampleCA(now=time.time(), is_critical=False)
+    issued = ca.issue(names=[x509.IPAddress(ip_address(HOST))], usages=[SERVER])
+    (tmp_path / "ca").write_text(ca.pem)
+    (tmp_path / "server").write_text(issued.pem + issued.key_pem)
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(tmp_path / "ca"))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server")
+    async with ScriptedServer(ssl=context) as server:
+        server.script("", respond(200, b"", Connection="close"))
+        await call_google(f"https://{HOST}:{server.port}")
+    assert server.requests
 
 
 async def test_page_of_azures_maximum_size_is_read():
