@@ -25,7 +25,6 @@ RSA_EXPONENT_MAX: Final = (1 << 31) - 1
 
 _SET_SESSION_CACHE_MODE: Final = 44  # SSL_CTRL_SET_SESS_CACHE_MODE of openssl/ssl.h
 _SET_MAX_CERT_LIST: Final = 51  # SSL_CTRL_SET_MAX_CERT_LIST
-_SET_GROUPS_LIST: Final = 92  # SSL_CTRL_SET_GROUPS_LIST
 
 _VerifyCallback: Final = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
 
@@ -101,15 +100,6 @@ def disable_resumption(context: ssl.SSLContext) -> None:
     context.num_tickets = 0
     if _library is not None:
         _library.SSL_CTX_ctrl(_get_openssl_context(context), _SET_SESSION_CACHE_MODE, 0, None)
-
-
-def set_key_exchange_groups(context: ssl.SSLContext, groups: list[str]) -> bool:
-    """Accept only these groups, by OpenSSL's names. Return False if OpenSSL lacks one of them or is inaccessible."""
-    if _library is None:
-        return False
-    is_set = _library.SSL_CTX_ctrl(_get_openssl_context(context), _SET_GROUPS_LIST, 0, ":".join(groups).encode())
-    _library.ERR_clear_error()  # a queued error would fail this thread's next TLS operation
-    return bool(is_set)
 
 
 def _get_openssl_context(context: ssl.SSLContext) -> ctypes.c_void_p:

@@ -10,11 +10,7 @@ from cryptography import x509
 
 from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem_file
 from strongroom_node.config.cipher_suites import SUPPORTED_SUITES, TLS_13_SUITES
-from strongroom_node.http.server.client_certificates import (
-    disable_resumption,
-    request_client_certificate,
-    set_key_exchange_groups,
-)
+from strongroom_node.http.server.client_certificates import disable_resumption, request_client_certificate
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 
@@ -94,10 +90,14 @@ def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
 def _choose_key_exchanges(context: ssl.SSLContext, names: tuple[str, ...]) -> None:
     if not names:
         return
-    groups = dict.fromkeys(_GROUP_NAMES.get(name, name) for name in names)
-    available_groups = [group for group in groups if set_key_exchange_groups(context, [group])]
-    if not available_groups or not set_key_exchange_groups(context, available_groups):
+    available_groups = []
+    for group in dict.fromkeys(_GROUP_NAMES.get(name, name) for name in names):
+        with suppress(ssl.SSLError):
+            context.set_groups(group)
+            available_groups.append(group)
+    if not available_groups:
         raise TLSInvalid(f"tls_key_exchange_preferences: {ssl.OPENSSL_VERSION} supports none of them")
+    context.set_groups(":".join(available_groups))
 
 
 def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> None:

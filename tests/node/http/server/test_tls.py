@@ -218,3 +218,11 @@ async def test_intermediate_client_ca_admits_its_clients_and_none_of_its_sibling
             with suppress(ssl.SSLError, ConnectionError, EOFError):
                 assert not (await connect_and_probe(node, ca, certificate=issue_with_root(SIBLING)))[1]
             node.listener.reload_certificates()
+
+
+def test_key_exchanges_are_chosen_although_the_openssl_library_is_inaccessible(tmp_path, ca, monkeypatch):
+    monkeypatch.setattr("strongroom_node.http.server.client_certificates._library", None)
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
+    assert create_tls_context(build_settings(tmp_path, key_exchanges=("Unknown", "CurveP384")))
+    with pytest.raises(TLSInvalid, match="supports none of them"):
+        create_tls_context(build_settings(tmp_path, key_exchanges=("Unknown",)))
