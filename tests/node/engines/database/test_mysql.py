@@ -227,6 +227,21 @@ async def test_user_is_dropped_and_sessions_are_reported_without_the_privileges(
     await node.expect_error("update", "sys/leases/lookup", lease_id=lease.secret.lease_id)
 
 
+async def test_sessions_end_through_the_procedure_of_rds_without_connection_admin(node, mariadb, limited_admin):
+    fetch_rows(mariadb, "CREATE PROCEDURE mysql.rds_kill(thread BIGINT) SQL SECURITY DEFINER KILL thread")
+    try:
+        fetch_rows(mariadb, "GRANT EXECUTE ON PROCEDURE mysql.rds_kill TO maker@'%'")
+        await grant_session_privileges(node, mariadb, count=1)
+        lease = await node.request("read", "database/creds/app")
+        with open_session(mariadb, lease) as first, open_session(mariadb, lease) as second:
+            assert await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id) is None
+            for session in (first, second):
+                with pytest.raises(pymysql.OperationalError):
+                    session.query("SELECT sleep(30)")
+    finally:
+        fetch_rows(mariadb, "DROP PROCEDURE mysql.rds_kill")
+
+
 async def test_account_is_locked_if_the_revocation_statements_fail(node, mariadb):
     await node.request("update", "database/roles/app", revocation_statements="DROP PERSON '{{name}}'")
     lease = await node.request("read", "database/creds/app")

@@ -44,6 +44,7 @@ _ACCESS_DENIED_CODES: Final = frozenset({1142, 1143, 1227})
 _WRONG_PASSWORD: Final = 1045
 _USER_LIMIT_CODES: Final = frozenset({1203, 1226})
 _NO_SUCH_SESSION: Final = 1094
+_KILL_DENIED: Final = 1095
 
 _IDLE_TIMEOUT_SECONDS: Final = 600
 """Idle timeout, so that the server closes the session if this node dies."""
@@ -52,7 +53,9 @@ _STATELESS_COMMANDS: Final = ("CREATE USER ", "ALTER USER ", "DROP USER ", "GRAN
 """Commands that leave the session unchanged. Any other, such as USE or SET, may leave state until the next login."""
 _SQL_MODE: Final = "sql_mode = REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', '')"
 """The session setting that enables backslash escapes, which the quoting of values relies on."""
-_KILL_SESSION_PRIVILEGES: Final = "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB)"
+_KILL_SESSION_PRIVILEGES: Final = (
+    "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB; EXECUTE on mysql.rds_kill in Amazon RDS)"
+)
 
 _log = structlog.get_logger("database")
 
@@ -236,7 +239,12 @@ class MySQLSession:
 
     async def _kill_session(self, session_id: int) -> None:
         try:
-            await self._query(f"KILL {session_id}")
+            try:
+                await self._query(f"KILL {session_id}")
+            except Error as error:
+                if _get_error_code(error) != _KILL_DENIED:
+                    raise
+                await self._query(f"CALL mysql.rds_kill({session_id})")  # Amazon RDS does not grant CONNECTION_ADMIN
         except Error as error:
             if _get_error_code(error) != _NO_SUCH_SESSION:
                 raise
