@@ -306,6 +306,9 @@ async def test_table_created_just_before_a_session_exits_is_not_dropped(harness,
     assert harness.admin("TABLE late") == []
 
 
+@pytest.mark.parametrize(
+    ("administrator", "is_as_at_expiry"), [("superuser", True), ("createrole", True), ("createrole", False)]
+)
 async def test_login_is_disabled_if_the_revocation_statements_fail(harness):
     lease = await harness.lease(revocation_statements='DROP ROLE "{{name}}"; SELECT no_such_function()')
     session = harness.log_in(**lease.data)
@@ -370,3 +373,40 @@ async def test_revocation_fails_if_the_connection_now_points_to_another_server_t
     assert not harness.exists(first)
     assert await connect(harness.node, postgres.address, moved_from=harness.server.address) is None
     await harness.revoke(second)
+
+
+@pytest.mark.parametrize("administrator", ["createrole"])
+@pytest.mark.parametrize("is_as_at_expiry", [False])
+async def test_early_revocation_leaves_a_retained_user_as_the_revocation_statements_leave_it(harness):
+    harness.log_in("keeper", "keeper")("CREATE ROLE analyst LOGIN")
+    await harness.node.request("update", "database/config/pg", username_template="analyst")
+    alter = 'ALTER ROLE "{{name}}" '
+
+    async def revoke_with(statements):
+        await harness.revoke(await harness.lease(alter + "PASSWORD '{{password}}'", revocation_statements=statements))
+        return harness.admin("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'analyst'")[0][0]
+
+    for _ in range(2):
+        lease = await harness.lease(alter + "PASSWORD '{{password}}'", revocation_statements=alter + "PASSWORD NULL")
+        session = harness.log_in(**lease.data)
+        await harness.revoke(lease)
+        with pytest.raises(psycopg2.OperationalError):
+            session("SELECT 1")
+    assert not await revoke_with(alter + "NOLOGIN")
+    assert not await revoke_with(alter + "PASSWORD NULL")  # the revocation has not disabled this login
+
+
+@pytest.mark.parametrize("administrator", ["createrole"])
+@pytest.mark.parametrize("is_as_at_expiry", [False])
+async def test_early_revocation_works_if_only_a_function_may_alter_the_user(harness):
+    harness.admin(
+        "CREATE ROLE analyst LOGIN; ALTER ROLE keeper NOCREATEROLE; CREATE FUNCTION set_password(password text)"
+        " RETURNS void SECURITY DEFINER LANGUAGE plpgsql AS"
+        " $$ BEGIN EXECUTE format('ALTER ROLE analyst PASSWORD %L', password); END $$"
+    )
+    await harness.node.request("update", "database/config/pg", username_template="analyst")
+    lease = await harness.lease(
+        "SELECT set_password('{{password}}')", revocation_statements="SELECT set_password(NULL)"
+    )
+    await harness.revoke(lease)
+    harness.assert_locked_out(lease)

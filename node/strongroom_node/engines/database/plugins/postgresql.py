@@ -4,6 +4,7 @@ import asyncio
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import Any, Final
 
 import asyncpg
@@ -199,12 +200,13 @@ class PostgreSQLSession:
             for removal in removals
             if removal.change.username in marks and removal.mark in {"", marks[removal.change.username]}
         ]
-        reasons = {}
+        reasons: dict[str, str] = {}
+        login_statements: dict[str, str] = {}
         try:
             if custom_removals := [removal for removal in existing if removal.change.statements]:
                 if early_removals := [each for each in custom_removals if each.is_early and not each.ends_sessions]:
-                    reasons = await UserRevocation(self, early_removals).disconnect()
-                await self._run_custom_removals(custom_removals)
+                    reasons, login_statements = await UserRevocation(self, early_removals).disconnect()
+                await self._run_custom_removals(_prepend_statements(custom_removals, login_statements))
             if default_removals := [removal for removal in existing if not removal.change.statements]:
                 reasons |= await UserRevocation(self, default_removals).run()
         except StatementRejected:
@@ -332,6 +334,17 @@ def _append_mark(change: UserChange, mark: str) -> tuple[str, ...]:
     """Return the creation statements, followed by one that stores the mark as the role's comment."""
     comment = _SET_OWNERSHIP_MARK.format(name=quote_sql(change.username, '"'), mark=quote_sql(mark, "'"))
     return *change.statements, _RESET, _SET_LOCAL_SETTINGS, comment
+
+
+def _prepend_statements(removals: Sequence[UserRemoval], statements: dict[str, str]) -> list[UserRemoval]:
+    """Put each user's statement before those of its first removal, so that they commit or fail together."""
+    pending = dict(statements)
+    return [
+        replace(removal, change=replace(removal.change, statements=(statement, *removal.change.statements)))
+        if (statement := pending.pop(removal.change.username, ""))
+        else removal
+        for removal in removals
+    ]
 
 
 def _ends_transaction(change: UserChange) -> bool:

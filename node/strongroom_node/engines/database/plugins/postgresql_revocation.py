@@ -68,16 +68,26 @@ class UserRevocation:
             raise error
         return self._open_session_reasons
 
-    async def disconnect(self) -> dict[str, str]:
-        """Disable only the users' logins, and terminate their sessions if possible. The result is as in `run`."""
+    async def disconnect(self) -> tuple[dict[str, str], dict[str, str]]:
+        """Disable only the users' logins, and terminate their sessions if possible.
+
+        Returns the result of `run`, and for each user whose login was disabled, the statement that enables it again.
+        """
+        login_statements = {}
         try:
             users = [user for user in await self._load_users() if not user.is_connection_user]
+            login_oids = {user.oid for user in users if user.can_log_in}
             await self._apply_scripts([f"ALTER ROLE {_quote_name(user)} NOLOGIN" for user in users if user.can_log_in])
+            login_statements = {
+                user.name: f"ALTER ROLE {_quote_name(user)} LOGIN"
+                for user in await self._load_users()
+                if not user.can_log_in and user.oid in login_oids
+            }
             await self._try_terminate_sessions(await self._find_connected(users))
         except StatementRejected as error:  # the operator's statements need no access to the catalogs
             await self._session.finish_transaction((), "ROLLBACK")
-            return dict.fromkeys(self._removals, f"cannot list sessions: {'; '.join(error.messages)}")
-        return self._open_session_reasons
+            return dict.fromkeys(self._removals, f"cannot list sessions: {'; '.join(error.messages)}"), login_statements
+        return self._open_session_reasons, login_statements
 
     async def _revoke(self, *, terminate_all_sessions: bool) -> RequestError | None:
         users, lockout_error = await self.lock_out(terminate_all_sessions=terminate_all_sessions)
