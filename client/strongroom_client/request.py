@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
+lazy import locale
 
 from strongroom_client.errors import ContentInvalid
 from strongroom_client.json_text import find_unencodable_key, write_json
@@ -14,6 +15,7 @@ APPROVAL_HEADER = "X-Strongroom-Approval"
 MERGE_PATCH = "application/merge-patch+json"
 # The characters that Go does not escape in a path, except "$", which a shell would expand in the curl command.
 PATH_SAFE = "/:@&=+,;~"
+_UTF8_COMPATIBLE_ENCODINGS = frozenset({"UTF-8", "CP65001", "US-ASCII", "ANSI_X3.4-1968"})  # the last is glibc's ASCII
 
 Query = Mapping[str, str | list[str]]
 
@@ -66,10 +68,11 @@ def encode_json(value: Any) -> bytes:
 
 
 def _build_encoding_error(value: Any) -> ContentInvalid:
-    return ContentInvalid(
-        f'The value of "{find_unencodable_key(value)}" is not UTF-8, so the request was not sent. '
-        "Encode binary data as base64.",
-    )
+    message = f'The value of "{find_unencodable_key(value)}" is not UTF-8, so the request was not sent. '
+    encoding = locale.getencoding()
+    if encoding.upper() not in _UTF8_COMPATIBLE_ENCODINGS:  # Python decodes arguments as UTF-8 in every locale
+        message += f"Your locale uses {encoding}: switch the terminal and the locale to UTF-8. "
+    return ContentInvalid(message + "Encode binary data as base64.")
 
 
 def escape_markup(text: str) -> str:

@@ -43,6 +43,14 @@ def test_text_that_utf8_cannot_encode_is_rejected(body: dict[str, object], name:
     assert str(refused.value).startswith(f'The value of "{name}" is not UTF-8, so the request was not sent')
 
 
+@pytest.mark.parametrize(("encoding", "is_named"), [("ISO-8859-1", True), ("UTF-8", False), ("ANSI_X3.4-1968", False)])
+def test_encoding_error_names_a_locale_that_can_cause_it(monkeypatch, encoding: str, is_named: bool) -> None:
+    monkeypatch.setattr("locale.getencoding", lambda: encoding)
+    with pytest.raises(ContentInvalid) as refused:
+        encode_json({"password": "p\udce455"})
+    assert (f"locale uses {encoding}" in str(refused.value)) == is_named
+
+
 def test_query_value_that_utf8_cannot_encode_is_rejected() -> None:
     with pytest.raises(ContentInvalid, match='"a" is not UTF-8'):
         encode_query({"a": "\udcff"})
