@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from types import TracebackType
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
 from strongroom_storage import listing
 from strongroom_storage.backend import Seek
@@ -19,11 +19,8 @@ from strongroom_storage.errors import TransactionClosed, ValueTooLarge
 from strongroom_storage.overlay import Overlay, merge_seekers
 from strongroom_storage.record_cache import DecodedWrite
 from strongroom_storage.write_future import WriteFuture
-
-if TYPE_CHECKING:
-    from strongroom_storage.barrier.barrier import Barrier
-    from strongroom_storage.view import StorageView
-
+lazy from strongroom_storage.barrier.barrier import Barrier
+lazy from strongroom_storage.view import StorageView
 
 # The limit for one call of `delete_tree`: a few milliseconds of work and half a megabyte of log.
 DELETE_TREE_KEYS_MAX: Final = 10_000

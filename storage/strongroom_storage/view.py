@@ -1,15 +1,13 @@
 """A view of the barrier below one prefix: the only storage that an engine sees."""
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from strongroom_storage import listing
 from strongroom_storage.crypto.frame import OVERHEAD_BYTES
 from strongroom_storage.entry import BODY_OFFSET, encode_key, read_record_index
 from strongroom_storage.transaction import Transaction
-
-if TYPE_CHECKING:
-    from strongroom_storage.barrier.barrier import Barrier
+lazy from strongroom_storage.barrier.barrier import Barrier
 
 
 class DecodedRecord[T](NamedTuple):

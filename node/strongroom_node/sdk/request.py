@@ -2,17 +2,14 @@
 
 from collections.abc import AsyncIterator, Mapping
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.parsing.credential_headers import is_bearer_authorization, is_credential_header
-
-if TYPE_CHECKING:
-    from strongroom_node.sdk.mount import Mount
-    from strongroom_node.sdk.path import Path
-    from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.sdk.token import TokenEntry
 
 
 class Operation(StrEnum):
@@ -218,3 +215,7 @@ class Request(Call):
     def has(self, name: str) -> bool:
         """Return whether the caller provided the field."""
         return name in self.fields
+
+
+# `path` imports this module. Above `Request`, even a lazy import would run when the struct is defined.
+lazy from strongroom_node.sdk.path import Path  # noqa: E402

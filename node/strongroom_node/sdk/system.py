@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
 
 from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.external_plugins import ExternalPlugins
@@ -13,10 +13,7 @@ from strongroom_node.sdk.response import Secret, WrapInfo
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-if TYPE_CHECKING:
-    from strongroom_node.sdk.external_keys import ExternalKeys
-
+lazy from strongroom_node.sdk.external_keys import ExternalKeys
 
 EVENT_BYTES_MAX: Final = 4096
 """Limit on an event's type, metadata, entity IDs and note together. It bounds the size of the event log."""
