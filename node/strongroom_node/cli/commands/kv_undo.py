@@ -4,10 +4,10 @@ import json
 import shlex
 from datetime import datetime
 from functools import partial
-from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import IO, Any, Final
 
+from strongroom_client.common.paths import is_directory
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun, SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
@@ -40,7 +40,7 @@ def _undo_changes(context: Context) -> int:
     if not fields["to"] and not flags.get_string("from"):
         raise UsageFailed("Specify a time with -to, a snapshot with -from, or both")
     source = flags.get_string("from")
-    is_backup = "://" in source or (bool(source) and Path(source).is_dir())
+    is_backup = "://" in source or (bool(source) and is_directory(source))
     if flags.get_string("backup") and not is_backup:
         raise UsageFailed("-backup needs -from with a directory or a bucket")
     if not is_backup:
