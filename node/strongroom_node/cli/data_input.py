@@ -103,7 +103,9 @@ def _parse_document(argument: str, streams: Streams, *, is_secret: bool) -> dict
     path = argument[1:]
     content = streams.read_bytes() if argument == "-" else _read_input_file(path)
     text = decode_document(content, path or STDIN_LABEL)
-    is_json = text.lstrip()[:1] in {"", "{", "["} or path.lower().endswith(".json")
+    if not text.strip():  # usually the command that should have written it has failed
+        raise ValueError(f"{path or STDIN_LABEL} is blank")
+    is_json = text.lstrip()[:1] in {"{", "["} or path.lower().endswith(".json")
     if is_secret and not is_json:
         return _parse_secret_file(text, path, streams)
     data = _parse_json(text)
@@ -178,8 +180,6 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
 
 
 def _parse_json(text: str) -> dict[str, Any]:
-    if not text.strip():
-        raise ValueError("EOF")
     try:
         value = read_json(text)
     except RecursionError as error:

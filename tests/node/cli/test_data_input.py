@@ -151,7 +151,7 @@ def test_argument_extends_a_list_or_a_parameter_of_a_file(document: bytes, is_se
     ("argument", "stdin", "reason"),
     [
         ("a", b"", 'invalid key/value pair "a": format must be key=value'),
-        ("-", b"", 'invalid key/value pair "-": EOF'),
+        ("-", b"", 'invalid key/value pair "-": standard input is blank'),
         ("-", b"path", "invalid character 'p' looking for beginning of value"),
         ("-", b"[" * 100_000, "invalid character '['"),
         ("-", b"[1]", "the JSON is not an object"),
