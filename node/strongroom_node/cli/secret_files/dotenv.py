@@ -12,7 +12,9 @@ from strongroom_node.cli.secret_files.variable_values import format_variable
 _SPACES: Final = "\t\v\f \xa0\u1680\u2028\u2029\u202f\u205f\u3000\ufeff" + "".join(map(chr, range(0x2000, 0x200B)))
 _SPACE: Final = f"[{_SPACES}]"
 BLANK_LINE: Final = re.compile(rf"{_SPACE}*(#.*)?$")
-ASSIGNMENT: Final = re.compile(rf"{_SPACE}*(?:export{_SPACE}+)?(\w[\w.-]*){_SPACE}*=")
+_LINE_START: Final = re.compile(rf"{_SPACE}*(?:export{_SPACE}+)?")
+# .NET separates sections with colons. A key cannot end with one, because `key: =value` is YAML.
+ASSIGNMENT: Final = re.compile(rf"{_LINE_START.pattern}(\w[\w.:-]*)(?<!:){_SPACE}*=")
 _COMMENT: Final = re.compile(f"{_SPACE}#")
 _QUOTED: Final = {
     '"': re.compile(r'"((?:[^"\\]|\\.)*+)"', re.DOTALL),
@@ -28,7 +30,7 @@ _QUOTE_ADVICE: Final = {
 _SUBSTITUTION: Final = re.compile(r"`|\$[\w{(\[@*#?$!-]", re.ASCII)
 _UNQUOTED_SUBSTITUTION: Final = re.compile(r"""(^|:)~[\w+-]*(/|:|\Z)|\$['"]|[<>]\(|\\([ $`'"#\\]|\Z)""", re.ASCII)
 _TYPOGRAPHIC_QUOTING: Final = re.compile(rf"""[\u2018-\u201e].*[\u2018-\u201e"']({_SPACE}+#.*)?""")
-_PADDED_LINE: Final = re.compile(r"([\w-]+)(=+)", re.ASCII)
+_PADDED_LINE: Final = re.compile(r"(?:[\w.:-]*:)?([\w-]+)(=+)", re.ASCII)
 _WORDS: Final = re.compile(
     r"[A-Z\d_-]+|[a-z\d_-]+|.*__.*|[A-Z]{0,4}[a-z]{2,}\d*([_-]*[A-Z]{1,4}[a-z]{2,}\d*)*(Id|[A-Z]{2,4})?", re.ASCII
 )
@@ -65,9 +67,7 @@ def parse_dotenv(text: str) -> tuple[dict[str, Any], list[str]]:
         else:
             assignment = ASSIGNMENT.match(text, position, end)
             if assignment is None:
-                is_comment = text[position:end].lstrip(_SPACES).startswith(("//", "/*", ";"))
-                advice = "A comment starts with #." if is_comment else "A value with several lines needs quotes."
-                raise ValueError(f"Line {line_number} is not KEY=value. {advice}")
+                raise ValueError(f"Line {line_number} is not KEY=value. {_advise_on_line(text[position:end])}")
             _reject_continuation(text[position:end].strip(_SPACES), previous_source, line_number)
             key = assignment[1]
             source = text[assignment.end() : end]
@@ -87,6 +87,22 @@ def parse_dotenv(text: str) -> tuple[dict[str, Any], list[str]]:
     return values, warnings
 
 
+def _advise_on_line(line: str) -> str:
+    """Explain why a line is no assignment. It may be part of a value, so at most one character is quoted."""
+    if line.lstrip(_SPACES).startswith(("//", "/*", ";")):
+        return "A comment starts with #."
+    key = _LINE_START.sub("", line.partition("=")[0], count=1).rstrip(_SPACES)
+    if "=" not in line or not key:
+        return "A value with several lines needs quotes."
+    if excluded := re.search(r"[^\w.:-]", key):
+        character = excluded[0]
+        name = f'"{character}"' if "!" <= character <= "~" else f"U+{ord(character):04X}"
+        problem = f"contain {'a space' if character == ' ' else name}"
+    else:
+        problem = f'start with "{key[0]}"' if key[0] in ".:-" else 'end with ":"'
+    return f"A key cannot {problem}: use JSON for such a key. If the line continues a value, put that value in quotes."
+
+
 def _reject_continuation(line: str, previous_source: str, line_number: int) -> None:
     """Reject the padded end of a base64 or base32 value, which would become a key's name. Raises ValueError."""
     padded = _PADDED_LINE.fullmatch(line)
@@ -95,7 +111,7 @@ def _reject_continuation(line: str, previous_source: str, line_number: int) -> N
     name, padding = padded.groups()
     tail = previous_source[-_WRAPPED_LINE_CHARS_MIN:]
     is_wrapped = len(tail) == _WRAPPED_LINE_CHARS_MIN and re.fullmatch(r"(?![\da-fA-F]+$)[\w+/-]+", tail, re.ASCII)
-    is_encoded = len(line) % 4 == 0 and name[-1] in "AEIMQUYcgkosw048"  # the bits before the padding are zero
+    is_encoded = len(name + padding) % 4 == 0 and name[-1] in "AEIMQUYcgkosw048"  # the bits before the padding are zero
     is_name = _WORDS.fullmatch(name) and not (is_wrapped and name.isalnum())  # a short last line can look like a word
     is_long = len(name) >= _RANDOM_NAME_CHARS_MIN and name.isalnum()
     if (is_wrapped or is_long) and ((is_encoded and not is_name) or len(padding) > 1):

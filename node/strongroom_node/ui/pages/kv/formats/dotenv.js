@@ -1,7 +1,8 @@
 // Read and write `.env` files. Variables are never expanded, and errors name a line but never a value.
 // `cli/secret_files/dotenv.py` does the same, and both pass `tests/vectors/secret_files.json`.
 
-const ASSIGNMENT = /^\s*(?:export\s+)?([\p{L}\p{N}_][\p{L}\p{N}_.-]*)\s*=(.*)$/su;
+// .NET separates sections with colons. A key cannot end with one, because `key: =value` is YAML.
+const ASSIGNMENT = /^\s*(?:export\s+)?([\p{L}\p{N}_][\p{L}\p{N}_.:-]*)(?<!:)\s*=(.*)$/su;
 const QUOTED = { '"': /^"((?:[^"\\]|\\.)*)"(.*)/s, "'": /^'([^']*)'(.*)/s, "`": /^`([^`]*)`(.*)/s };
 const ESCAPED_SINGLE_QUOTED = /^'((?:[^'\\]|\\.)*)'[^\S\n]*(#|\n|$)/s;
 const QUOTE_ADVICE = {
@@ -51,13 +52,30 @@ function parseValue(first, lines, index) {
 	return { value, span: body.split("\n").length - 1 };
 }
 
+function describeKeyProblem(key) {
+	const character = key.match(/[^\p{L}\p{N}_.:-]/u)?.[0];
+	if (!character) return /^[.:-]/.test(key) ? `start with "${key[0]}"` : 'end with ":"';
+	if (character === " ") return "contain a space";
+	const code = character.codePointAt(0).toString(16).toUpperCase().padStart(4, "0");
+	return /[!-~]/.test(character) ? `contain "${character}"` : `contain U+${code}`;
+}
+
+// Explain why a line is no assignment. It may be part of a value, so at most one character is quoted.
+function adviseOnLine(line) {
+	if (/^\s*(\/[/*]|;)/.test(line)) return "A comment starts with #.";
+	const [start] = line.split("=", 1);
+	const key = start.replace(/^\s*(export\s+)?/, "").trimEnd();
+	if (start === line || !key) return "A value with several lines needs quotes.";
+	return `A key cannot ${describeKeyProblem(key)}: use JSON for such a key. If the line continues a value, put that value in quotes.`;
+}
+
 // Reject the padded end of a base64 or base32 value, which would become a key's name.
 function rejectContinuation(line, previousSource, lineNumber) {
-	const [, name, padding] = line.match(/^([\w-]+)(=+)$/) ?? [];
+	const [, name, padding] = line.match(/^(?:[\w.:-]*:)?([\w-]+)(=+)$/) ?? [];
 	if (!name) return;
 	const tail = previousSource.slice(-WRAPPED_LINE_CHARS_MIN);
 	const isWrapped = tail.length === WRAPPED_LINE_CHARS_MIN && /^(?![\da-fA-F]+$)[\w+/-]+$/.test(tail);
-	const isEncoded = line.length % 4 === 0 && /[AEIMQUYcgkosw048]$/.test(name); // the bits before the padding are zero
+	const isEncoded = (name + padding).length % 4 === 0 && /[AEIMQUYcgkosw048]$/.test(name); // zero bits before padding
 	const isAlphanumeric = !/[_-]/.test(name);
 	const isLong = name.length >= RANDOM_NAME_CHARS_MIN && isAlphanumeric;
 	const isName = WORDS.test(name) && !(isWrapped && isAlphanumeric); // a short last line can look like a word
@@ -90,11 +108,7 @@ export function parseDotenv(lines) {
 			continue;
 		}
 		const [, key, first] = lines[index].match(ASSIGNMENT) ?? [];
-		if (!key) {
-			const isComment = /^\s*(\/[/*]|;)/.test(lines[index]);
-			const advice = isComment ? "A comment starts with #." : "A value with several lines needs quotes.";
-			throw new Error(`Line ${index + 1} is not KEY=value. ${advice}`);
-		}
+		if (!key) throw new Error(`Line ${index + 1} is not KEY=value. ${adviseOnLine(lines[index])}`);
 		const { value, span } = parseValue(first, lines, index);
 		const line = `Line ${index + 1}`;
 		rejectContinuation(lines[index].trim(), previousSource, index + 1);
