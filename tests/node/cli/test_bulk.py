@@ -181,13 +181,22 @@ def test_subfolders_are_listed_together(vault, strongroom, group_sizes):
     assert group_sizes == [1] + 2 * [1, *8 * [8]]
 
 
-@pytest.mark.parametrize("status", [400, 403, 404, 500])
-def test_failed_import_starts_no_further_write_counts_the_known_ones_and_resumes(vault, strongroom, status):
+@pytest.mark.parametrize(
+    ("status", "advice"),
+    [
+        (400, f"Correct or remove in/{SECOND_GROUP[0]}.json before you run the command again."),
+        (403, f"To resume, use a token that may write this secret, or remove in/{SECOND_GROUP[0]}.json."),
+        (404, "Check that the mount still exists."),
+        (413, "Correct or remove"),
+        (500, "Run the command again to resume."),
+    ],
+)
+def test_failed_import_starts_no_further_write_counts_the_known_ones_and_resumes(vault, strongroom, status, advice):
     vault.overrides["PUT", SECOND_GROUP[0]] = [respond_with(status)]
     outcome = strongroom(*IMPORT)
     assert outcome.code == 2
     assert f"Error writing data to kv/data/app/{SECOND_GROUP[0]}" in outcome.err
-    assert "At least 16 of 65 secrets were written. Run the command again to resume." in outcome.err
+    assert f"At least 16 of 65 secrets were written. {advice}" in outcome.err
     assert (len(vault.list_written()), len(vault.list_names("PUT"))) == (16, 17)
     assert "Wrote 49 secrets; 16 unchanged" in strongroom(*IMPORT).out
     assert vault.list_written() == NAMES

@@ -187,6 +187,23 @@ def test_import_checks_all_files_first_and_follows_no_link(user):
 
 
 @both_versions
+def test_import_checks_the_limits_of_each_merged_secret_before_any_write(user, mount):
+    user.put(f"{mount}/b", {"OLD": "x" * 600_000})
+    user.write_file("in/a.env", "A=1")
+    user.write_file("in/b.env", "NEW=" + "x" * 600_000)
+    output = user.run(f"kv import -yes {mount}/ in", 1)
+    assert "Nothing was imported. in/b.env: A secret has at most 1,048,512 bytes" in output
+    assert "which -replace removes" in output
+    user.run(f"kv get {mount}/a", 2)
+    assert "Wrote 2 secrets" in user.run(f"kv import -yes -replace {mount}/ in")
+
+
+def test_import_rejects_deeply_nested_json(user):
+    user.write_file("deep.json", '{"a":' * 3000 + "1" + "}" * 3000)
+    assert "deep.json: A secret has at most 128 levels" in user.run("kv import -yes v2/a deep.json", 1)
+
+
+@both_versions
 def test_import_spends_one_use_of_a_token_for_each_request_and_resumes_with_another(user, mount):
     for number in range(80):
         user.write_file(f"in/{number}.env", f"A={number}")

@@ -48,6 +48,14 @@ class WriteConflict(CommandFailed):
         super().__init__(f"{escape_controls(kv.v1_path)} was changed after it was read.")
 
 
+class WriteFailed(CommandFailed):
+    """The write of the secret `kv` has failed."""
+
+    def __init__(self, kv: KVPath, error: CommandFailed) -> None:
+        super().__init__(str(error), error.code)
+        self.kv = kv
+
+
 def resolve_argument(context: Context, index: int = 0) -> KVPath:
     """Resolve an argument of a command that needs the values themselves, and so cannot wrap its responses."""
     if context.flags.is_set("wrap-ttl"):
@@ -108,7 +116,7 @@ def write_secrets(bulk: BulkClient, writes: Sequence[SecretWrite]) -> Iterator[S
             elif "check-and-set parameter did not match" in str(result):
                 raise WriteConflict(group[index].kv) from result
             else:
-                raise result
+                raise WriteFailed(group[index].kv, result) from result.__cause__
 
 
 def _require_unchanged(bulk: BulkClient, writes: Sequence[SecretWrite]) -> None:

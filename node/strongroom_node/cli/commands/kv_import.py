@@ -12,6 +12,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.kv_folder import (
     SecretWrite,
     StoredSecret,
+    WriteFailed,
     join_path,
     read_secrets,
     resolve_argument,
@@ -28,8 +29,11 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.secret_files.changes import compare_keys, describe_changes
 from strongroom_node.cli.secret_files.file_names import decode_file_path
 from strongroom_node.cli.secret_files.formats import parse_secret
+from strongroom_node.cli.secret_files.limits import check_limits
 from strongroom_node.cli.secret_files.variable_values import format_variable
 from strongroom_node.cli.streams import STDIN_LABEL, read_file
+
+_RESUME_ADVICE: Final = "Run the command again to resume."
 
 
 def _import_secrets(context: Context) -> int:
@@ -49,9 +53,11 @@ def _import_secrets(context: Context) -> int:
         for (kv, data), previous in zip(secrets.items(), stored_secrets, strict=True)
         if (write := _plan_write(context, kv, data, previous, is_dotenv=_is_dotenv_name(files[kv])))
     ]
+    for write in writes:
+        _check_write(write, secrets[write.kv], files[write.kv])
     if writes:
         confirm_plan(context, list(map(_describe_write, writes)))
-        _apply_writes(context, writes)
+        _apply_writes(context, writes, files)
     unchanged_count = len(secrets) - len(writes)
     return report_success(
         context,
@@ -107,8 +113,12 @@ def _build_file_error(path: str, problem: object) -> UsageFailed:
     return UsageFailed(escape_controls(f"Nothing was imported. {path}: {problem}"))
 
 
+def _format_label(path: str) -> str:
+    return STDIN_LABEL if path == "-" else path
+
+
 def _parse_file(context: Context, path: str) -> dict[str, Any]:
-    label = STDIN_LABEL if path == "-" else path
+    label = _format_label(path)
     try:
         text = decode_document(context.streams.read_bytes() if path == "-" else read_file(path), "the file")
         name = "" if path == "-" else Path(path).name
@@ -139,28 +149,50 @@ def _plan_write(
     return SecretWrite(kv, data, previous) if previous.data is None or compare_keys(current, data) else None
 
 
+def _check_write(write: SecretWrite, imported: dict[str, Any], path: str) -> None:
+    """Raise UsageFailed if the secret would exceed a limit of KV, which would stop the import half way."""
+    try:
+        check_limits(write.data)
+    except ValueError as error:
+        has_kept_keys = len(write.data) > len(imported)
+        note = f" That includes the other keys of {write.kv.v1_path}, which -replace removes." if has_kept_keys else ""
+        raise _build_file_error(_format_label(path), f"{error}{note}") from error
+
+
 def _describe_write(write: SecretWrite) -> str:
     kv, data, previous = write
     verb = "Create" if previous.data is None else "Update" if kv.version == 2 else "Overwrite unversioned"
     return f"{verb} {kv.v1_path}: {describe_changes(compare_keys(previous.data or {}, data)) or 'no keys'}"
 
 
-def _apply_writes(context: Context, writes: list[SecretWrite]) -> None:
+def _apply_writes(context: Context, writes: list[SecretWrite], files: dict[KVPath, str]) -> None:
     written_count = 0
 
     def describe_state() -> str:
         """Give a lower bound, because a write whose response is missing may have succeeded."""
-        return f"At least {written_count:,} of {len(writes):,} secrets were written. Run the command again to resume."
+        return f"At least {written_count:,} of {len(writes):,} secrets were written."
 
     try:
         with handle_first_signal(interrupt_command), open_job(context) as bulk:
             for _ in write_secrets(bulk, writes):
                 written_count += 1
     except CommandFailed as error:
-        raise CommandFailed(f"{error}\n\n{describe_state()}", error.code) from error.__cause__
+        advice = _advise_after_failure(error, files)
+        raise CommandFailed(f"{error}\n\n{describe_state()} {advice}", error.code) from error.__cause__
     except KeyboardInterrupt:
-        context.streams.print_stderr(f"Interrupted. {describe_state()}")
+        context.streams.print_stderr(f"Interrupted. {describe_state()} {_RESUME_ADVICE}")
         raise
+
+
+def _advise_after_failure(error: CommandFailed, files: dict[KVPath, str]) -> str:
+    """Return the next step. A plain repetition would stop at a rejected secret again."""
+    file = escape_controls(_format_label(files[error.kv])) if isinstance(error, WriteFailed) else ""
+    is_removable = bool(file) and len(files) > 1
+    if error.status == 403:
+        return f"To resume, use a token that may write this secret{f', or remove {file}' if is_removable else ''}."
+    if file and error.status in {400, 413}:
+        return f"Correct {'or remove ' if is_removable else ''}{file} before you run the command again."
+    return "Check that the mount still exists." if error.status == 404 else _RESUME_ADVICE
 
 
 IMPORT: Final = Command(

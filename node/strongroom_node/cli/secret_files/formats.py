@@ -7,6 +7,7 @@ from typing import Any, Final
 from strongroom_client.json_text import read_json, write_json
 from strongroom_node.cli.secret_files.dotenv import ASSIGNMENT, BLANK_LINE, format_dotenv, parse_dotenv
 from strongroom_node.cli.secret_files.kubernetes import is_manifest, parse_manifest
+from strongroom_node.cli.secret_files.limits import check_depth
 from strongroom_node.cli.secret_files.repeated_keys import reject_repeated_keys
 
 FILE_FORMATS: Final = ("env", "json", "yaml")
@@ -73,6 +74,7 @@ def parse_json_object(text: str) -> dict[str, Any]:
         raise ValueError("The JSON is nested too deeply.") from None
     if not isinstance(data, dict):
         raise ValueError('This must be a JSON object, such as {"key": "value"}.')  # noqa: TRY004  -- invalid input
+    check_depth(data)
     reject_repeated_keys(text)
     return data
 

@@ -7,9 +7,8 @@ from typing import Any, Final
 import yaml
 
 from strongroom_client.json_text import read_json, write_json
+from strongroom_node.cli.secret_files.limits import DEPTH_MAX
 
-DEPTH_MAX: Final = 128
-"""The server's limit for a secret."""
 _JSON_SCALAR: Final = re.compile(r"true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?", re.ASCII)
 _PLAIN_KEY: Final = re.compile(r"(?!(y|n|yes|no|on|off|true|false|null)\Z)[a-z_][\w.-]*", re.ASCII | re.IGNORECASE)
 _UNPRINTABLE: Final = re.compile(r"\\.|[\x7f-\x9f\u2028-\u202e\u2066-\u2069\ufeff\ufffe\uffff]")
