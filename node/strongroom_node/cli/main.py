@@ -26,6 +26,7 @@ NO_ACTIVE_NODE_ERRORS = (
 )
 SNAPSHOT_PATHS = ("/sys/storage/raft/snapshot", "/sys/drill/recovery", "/sys/undo/snapshot")
 SELF_EXPLANATORY_DENIALS = ("request was denied by", "this path requires MFA", "permission denied: MFA method")
+MULTI_REQUEST_COMMANDS = frozenset({"kv edit", "kv export", "kv import"})  # -output-policy shows only their first read
 PASSKEY_REMEDY = "\nA passkey is confirmed in the browser. Omit -non-interactive, and pass other factors with -mfa."
 ARGUMENT_COUNT_ERRORS = ("Not enough arguments", "Too many arguments", "Incorrect arguments")
 HELP_FLAGS = frozenset({"-h", "-help", "--help"})
@@ -232,7 +233,7 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
                 " Set -namespace or VAULT_NAMESPACE."
             )
         print_note(format_explain_hint(program, error.__cause__))
-        if not command.starts_program:
+        if not command.starts_program and name not in MULTI_REQUEST_COMMANDS:
             print_note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
         print_note(f'To check whether the token has expired: "{program} token lookup"')
     if name in {"operator generate-root", "operator rekey"}:

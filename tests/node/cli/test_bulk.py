@@ -197,6 +197,7 @@ def test_failed_import_starts_no_further_write_counts_the_known_ones_and_resumes
     assert outcome.code == 2
     assert f"Error writing data to kv/data/app/{SECOND_GROUP[0]}" in outcome.err
     assert f"At least 16 of 65 secrets were written. {advice}" in outcome.err
+    assert "-output-policy" not in outcome.err  # it would print only the first read
     assert (len(vault.list_written()), len(vault.list_names("PUT"))) == (16, 17)
     assert "Wrote 49 secrets; 16 unchanged" in strongroom(*IMPORT).out
     assert vault.list_written() == NAMES
