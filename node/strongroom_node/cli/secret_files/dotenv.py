@@ -38,6 +38,7 @@ _WRAPPED_LINE_CHARS_MIN: Final = 60
 """Encoders wrap base64 after 60, 64 or 76 characters."""
 _RANDOM_NAME_CHARS_MIN: Final = 22
 """The length of 128 bits in base64."""
+_CHARACTER_NAMES: Final = frozendict({" ": "a space", '"': "a quote"})
 _ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t"}
 
 VARIABLE_NAME: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
@@ -97,7 +98,7 @@ def _advise_on_line(line: str) -> str:
     if excluded := re.search(r"[^\w.:-]", key):
         character = excluded[0]
         name = f'"{character}"' if "!" <= character <= "~" else f"U+{ord(character):04X}"
-        problem = f"contain {'a space' if character == ' ' else name}"
+        problem = f"contain {_CHARACTER_NAMES.get(character, name)}"
     else:
         problem = f'start with "{key[0]}"' if key[0] in ".:-" else 'end with ":"'
     return f"A key cannot {problem}: use JSON for such a key. If the line continues a value, put that value in quotes."

@@ -56,6 +56,7 @@ function describeKeyProblem(key) {
 	const character = key.match(/[^\p{L}\p{N}_.:-]/u)?.[0];
 	if (!character) return /^[.:-]/.test(key) ? `start with "${key[0]}"` : 'end with ":"';
 	if (character === " ") return "contain a space";
+	if (character === '"') return "contain a quote";
 	const code = character.codePointAt(0).toString(16).toUpperCase().padStart(4, "0");
 	return /[!-~]/.test(character) ? `contain "${character}"` : `contain U+${code}`;
 }
