@@ -9,8 +9,16 @@ import trustme
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from pymongo import AsyncMongoClient
-from support.samples.certificates import SERVER, SampleCA
-from support.samples.sibling_cas import ROOT, SIBLING, TRUSTED, TRUSTED_PEM, is_server_trusted, issue_with_root
+from support.samples.certificates import (
+    ROOT,
+    SERVER,
+    SIBLING,
+    TRUSTED,
+    TRUSTED_PEM,
+    SampleCA,
+    is_server_trusted,
+    issue_with_root,
+)
 
 from strongroom_client.settings import Settings
 from strongroom_client.transports import tls as client_tls

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.harness.clusters.cluster import Cluster
 from support.harness.clusters.database_cluster import format_stanza, running_database
-from support.samples.sibling_cas import TRUSTED, TRUSTED_PEM
+from support.samples.certificates import TRUSTED, TRUSTED_PEM
 from support.servers.databases.standby import run_statements
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.real_exec]

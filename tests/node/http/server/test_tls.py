@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 import trustme
 from support.harness.edge import edge, message
-from support.samples.sibling_cas import SIBLING, TRUSTED, TRUSTED_PEM, issue_with_root
+from support.samples.certificates import SIBLING, TRUSTED, TRUSTED_PEM, issue_with_root
 
 from strongroom_node.http.server.tls import TLSInvalid, create_tls_context, reload_certificates
 from strongroom_node.http.settings import TLSSettings

@@ -11,8 +11,7 @@ import pytest
 import trustme
 from cryptography import x509
 from support.fakes.scripted_http import ScriptedServer, respond
-from support.samples.certificates import SERVER, SampleCA
-from support.samples.sibling_cas import SIBLING, TRUSTED
+from support.samples.certificates import SERVER, SIBLING, TRUSTED, SampleCA
 from support.servers.loopback import HOST
 
 from strongroom_client.auth.aws_login import find_aws_keys
