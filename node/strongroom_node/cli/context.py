@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_client.environment import get_variable
 from strongroom_client.errors import ClientError, ContentInvalid
-from strongroom_client.request import Query, Request
+from strongroom_client.request import WARNING_HEADER, Query, Request
 from strongroom_client.response import Response
 from strongroom_client.sync_client import DryRun, SyncClient
 from strongroom_client.transports.sync_transport import REUSE_SECONDS, ConnectionPool
@@ -16,6 +16,7 @@ from strongroom_node.cli.flags import Flags
 from strongroom_node.cli.http_flags import build_client_settings
 from strongroom_node.cli.streams import Streams
 from strongroom_node.config.token_helper import TokenHelper, load_token_helper
+lazy from strongroom_node.cli.formats.go_format import format_warnings
 
 PROGRAM: Final = "strongroom"
 """The program's name, unless it was started as `vault` or `bao`."""
@@ -119,12 +120,18 @@ class Context(NamedTuple):
         return self.run_request(error_prefix, lambda: client.call(method, path, body, query, **options))
 
     def run_request(self, error_prefix: str, action: Callable[[], Response]) -> Response:
-        """Run a client call; a failure becomes "<error_prefix>: <error>" with exit code 2."""
+        """Run a client call; a failure becomes "<error_prefix>: <error>" with exit code 2.
+
+        The warning of a response without a body is in a header, and is printed here, so that no command drops it.
+        """
         from strongroom_node.cli.progress import show_progress_if_slow  # help and completion need no threads
 
         wait_subject = "approval" if self.flags.get_bool("wait-for-approval") else "the server"
         with translate_errors(error_prefix), show_progress_if_slow(self.streams.stderr, f"Waiting for {wait_subject}"):
-            return action()
+            response = action()
+        if warning := response.headers.get(WARNING_HEADER):
+            self.streams.print_stderr(format_warnings([warning]))
+        return response
 
 
 @contextmanager

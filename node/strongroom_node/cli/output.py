@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from strongroom_client.json_text import write_json
-from strongroom_client.request import WARNING_HEADER, escape_markup
+from strongroom_client.request import escape_markup
 from strongroom_client.response import Body, Response, ResponseEnvelope
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
@@ -12,8 +12,8 @@ from strongroom_node.cli.formats.go_format import (
     format_go_value,
     format_quoted_list,
     format_seconds,
+    format_warnings,
     is_duration_name,
-    wrap_text,
 )
 from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.streams import OutputFailed
@@ -69,19 +69,14 @@ def print_unrecoverable_output(context: Context, print_output: Callable[[Context
 
 def print_warnings(context: Context, warnings: list[str] | None) -> None:
     """Print the server's warnings to standard error. Callers skip this when they print the full response."""
-    if not warnings:
-        return
-    context.streams.print_stderr("WARNING! The following warnings were returned from Vault:\n")
-    for warning in warnings:
-        context.streams.print_stderr(wrap_text(f"* {warning}", 2))
-    context.streams.print_stderr()
+    if warnings:
+        context.streams.print_stderr(format_warnings(warnings))
 
 
 def print_response_warnings(context: Context, response: Response) -> None:
-    """Print the warnings of a response that is not printed itself. A 204 has its warning in a header."""
+    """Print the warnings in the body of a response that is not printed itself."""
     envelope = response.envelope()
-    header = response.headers.get(WARNING_HEADER)
-    print_warnings(context, [header] if header else envelope.warnings if envelope else None)
+    print_warnings(context, envelope.warnings if envelope else None)
 
 
 def print_secret(context: Context, secret: ResponseEnvelope | None) -> int:

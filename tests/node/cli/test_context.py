@@ -93,3 +93,23 @@ def test_edit_is_saved_with_the_token_of_a_login_during_the_edit(vault, strongro
 def test_command_that_causes_a_failover_reuses_no_connection(vault, strongroom, command):
     strongroom(*command.split())
     assert {request.headers["Connection"] for request in vault.requests} == {"close"}
+
+
+@pytest.mark.parametrize(
+    ("command", "method", "path"),
+    [
+        ("lease revoke -sync db/1", "PUT", "sys/leases/revoke/db/1"),
+        ("lease revoke -sync -prefix db", "PUT", "sys/leases/revoke-prefix/db"),
+        ("lease revoke -force -prefix db", "PUT", "sys/leases/revoke-force/db"),
+        ("token revoke -mode=path db", "PUT", "sys/leases/revoke-prefix/db"),
+        ("policy delete app", "DELETE", "sys/policies/acl/app"),
+        ("secrets disable db", "DELETE", "sys/mounts/db"),
+        ("write db/a b=c", "PUT", "db/a"),
+        ("delete db/a", "DELETE", "db/a"),
+        ("operator raft remove-peer n1", "PUT", "sys/storage/raft/remove-peer"),
+    ],
+)
+def test_warning_of_a_204_is_printed_once(vault, strongroom, command, method, path):
+    vault.add_response(method, path, status=204, **{"X-Strongroom-Warning": "sessions remain"})
+    outcome = strongroom(*command.split())
+    assert (outcome.code, outcome.err.count("sessions remain")) == (0, 1), outcome

@@ -489,13 +489,14 @@ def test_raft_commands_list_remove_promote_demote_and_join_peers(strongroom, vau
     vault.add_response("PUT", "sys/storage/raft/remove-peer", status=204, X_Strongroom_Warning="no node was removed")
     vault.responses["PUT", "sys/storage/raft/remove-peer"].pop(0)
     outcome = strongroom("operator", "raft", "remove-peer", "n9")
-    assert (outcome.code, outcome.out, outcome.err) == (0, "", "no node was removed\n")
+    assert (outcome.code, outcome.out) == (0, "")
+    assert "no node was removed" in outcome.err
     assert strongroom("operator", "raft", "promote").err.startswith("Incorrect arguments (expected 1, got 0)\nUsage: ")
     vault.add_response("POST", "sys/storage/raft/join", {"joined": True})
     assert strongroom("operator", "raft", "join", "http://a").out.endswith("Joined    true\n")
     vault.add_response("POST", "sys/storage/raft/join", {"joined": True}, X_Strongroom_Warning="it stays where it is")
     vault.responses["POST", "sys/storage/raft/join"].pop(0)
-    assert strongroom("operator", "raft", "join", "provider=aws tag=x").err == "it stays where it is\n"
+    assert "it stays where it is" in strongroom("operator", "raft", "join", "provider=aws tag=x").err
     assert vault.requests[-1].json["auto_join"] == "provider=aws tag=x"
 
 

@@ -6,6 +6,7 @@ import threading
 import pytest
 from support.harness.clocks import FakeClock
 
+from strongroom_client.response import Response
 from strongroom_node.cli.context import ClientCache, Context
 from strongroom_node.cli.flags import parse_flags
 from strongroom_node.cli.http_flags import HTTP_FLAGS
@@ -128,9 +129,9 @@ def test_slow_request_shows_a_waiting_indicator_unless_the_command_shows_its_pro
         ClientCache(),
     )
     with ProgressLine(terminal):
-        context.run_request("", lambda: None)
+        context.run_request("", lambda: Response(204, {}, b""))
     assert terminal.getvalue() == ""
-    context.run_request("", lambda: None)
+    context.run_request("", lambda: Response(204, {}, b""))
     assert terminal.list_lines()[0] == "Waiting for the server"
 
 

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_client.request import WARNING_HEADER, clean_path
+from strongroom_client.request import clean_path
 from strongroom_client.response import Response, ResponseEnvelope
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
@@ -73,8 +73,6 @@ def _send_data(context: Context, method: str) -> int:
     if method == "PATCH":
         body = data
     response = context.call(f"Error writing data to {path}", method, path, body)
-    if warning := response.headers.get(WARNING_HEADER):  # a response without a body has its warning in a header
-        print_warnings(context, [warning])
     return print_write_response(context, response.envelope(), path)
 
 

@@ -70,8 +70,6 @@ def _join_cluster(context: Context) -> int:
             else UNTRUSTED_LEADER_HINT
         )
         raise CommandFailed(f"{error}\n\n{wrap_text(hint, 0)}") from error
-    if warning := response.headers.get("X-Strongroom-Warning"):
-        context.streams.print_stderr(wrap_text(warning, 0))
     join_result = response.data()
     if context.format != "table":
         return print_value(context, join_result)
@@ -118,9 +116,7 @@ def _require_server_id(context: Context) -> str:
 def _remove_peer(context: Context) -> int:
     body = {"server_id": _require_server_id(context)}
     response = context.call("Error removing the peer from raft cluster", "PUT", "sys/storage/raft/remove-peer", body)
-    if warning := response.headers.get("X-Strongroom-Warning"):
-        context.streams.print_stderr(warning)
-    else:
+    if not response.headers.get("X-Strongroom-Warning"):  # the server warns if no node was removed
         context.streams.print_line("Peer removed successfully!")
     return OK
 

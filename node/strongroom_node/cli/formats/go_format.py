@@ -62,3 +62,9 @@ def wrap_text(text: str, indent: int, width: int = 78) -> str:
                 line = f"{line} {word}" if line else word
         lines.append(line)
     return "\n".join(" " * indent + line if line else line for line in lines)
+
+
+def format_warnings(warnings: list[str]) -> str:
+    """Format the server's warnings as Vault's CLI does."""
+    items = "".join(wrap_text(f"* {warning}", 2) + "\n" for warning in warnings)
+    return f"WARNING! The following warnings were returned from Vault:\n\n{items}"
