@@ -16,18 +16,28 @@ from strongroom_client.transports.tls import create_tls_context
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, list_checkpoints
 from strongroom_cluster.health.quarantine import MARKER_FILE, Quarantine
 from strongroom_cluster.journal import FileJournal
+from strongroom_cluster.postgresql.address import ConnectionURLInvalid, parse_connection_url
 from strongroom_cluster.raft.disk.quorum_recovery import find_peers_file
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.transfer import require_empty_directory
 from strongroom_cluster.unused_directory import has_state
+from strongroom_node.agent import outputs
+from strongroom_node.agent.errors import AgentFailed
+from strongroom_node.agent.sinks import Sink
+from strongroom_node.agent.template.dependencies import FileWrite
+from strongroom_node.audit.manager import AuditManager
 from strongroom_node.audit.spool import list_segments
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.broker import certificates
+from strongroom_node.cli.errors import UsageFailed
+from strongroom_node.cli.launcher.project import FILE_NAME, load_selection
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.sources import read_path
 from strongroom_node.ha.join.kubeconfig import load_client
+from strongroom_node.recovery import rebuild
+from strongroom_node.recovery.listing import RecoveryFailed, list_backups
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.seals.static import SealConfigInvalid, read_key
 from strongroom_node.server.acme.account import ListenerAccount
@@ -68,6 +78,10 @@ def load_acme_key(path):
     ListenerAccount._load_own_key(SimpleNamespace(_settings=SimpleNamespace(account_key_file=path / "key")))
 
 
+def open_audit_spool(path):
+    AuditManager.open(SimpleNamespace(spool=SimpleNamespace(directory=path / "spool")))
+
+
 @pytest.mark.parametrize(
     ("name", "decide"),
     [
@@ -81,6 +95,7 @@ def load_acme_key(path):
         ("data", lambda path: require_empty_directory(path / "data")),
         (DEFERRAL_FILE, follow_bootstrap),
         ("key", load_acme_key),
+        ("spool", open_audit_spool),
         ("spool", lambda path: list_segments(path / "spool")),
     ],
 )
@@ -163,7 +178,39 @@ def test_unreachable_directory_is_named_by_its_reader(tmp_path):
         open_object_store(str(link))
     with pytest.raises(SettingsInvalid, match=f"loop: {LOOP_ERROR.lower()}"):
         create_tls_context(Settings(ca_path=str(link)))
+    with pytest.raises(ConnectionURLInvalid, match=f"sslrootcert .* {LOOP_ERROR}"):
+        parse_connection_url(f"host=localhost sslmode=verify-full sslrootcert={link}", {})
+    with pytest.raises(AgentFailed, match=f"loop: {LOOP_ERROR}"):
+        Sink(None, SimpleNamespace(file=SimpleNamespace(path=link / "token"), location="agent.hcl"), None)
     assert f"{link} cannot be written" in check_directory(link / "data").text
+
+
+def test_agent_does_not_empty_a_file_that_it_cannot_check_for_a_private_key(tmp_path):
+    key = put_file(tmp_path / "private/key.pem", "PRIVATE KEY-----")
+    (tmp_path / "link").symlink_to(key)
+    with restrict(key.parent):
+        assert outputs._would_erase_private_key(FileWrite(str(tmp_path / "link"), b"", "", "", 0o600))
+
+
+def test_project_file_of_a_parent_does_not_replace_an_unreachable_one(tmp_path, monkeypatch):
+    put_file(tmp_path / FILE_NAME, "invalid")
+    file = put_file(tmp_path / "shop" / FILE_NAME)
+    monkeypatch.chdir(file.parent)
+    with restrict(file.parent), pytest.raises(UsageFailed, match=f"{file}: Permission denied"):
+        load_selection("")
+
+
+def test_recovery_from_a_url_does_not_need_the_working_directory(tmp_path, monkeypatch):
+    (tmp_path / "backups").mkdir()
+    monkeypatch.chdir(put_file(tmp_path / "home/file").parent)
+    with restrict(tmp_path / "home"), pytest.raises(RecoveryFailed, match="has no scheduled snapshot"):
+        list_backups(f"file://{tmp_path}/backups", "")
+
+
+def test_recovery_from_a_file_warns_if_it_cannot_list_later_snapshots(tmp_path):
+    with restrict(tmp_path, 0o100):
+        (warning,) = rebuild._describe_later_files(tmp_path / "daily-20990101T000000Z-1.snap")
+    assert warning == f"cannot check {tmp_path} for a later snapshot: Permission denied"
 
 
 @pytest.mark.integration

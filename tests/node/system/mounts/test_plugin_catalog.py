@@ -52,6 +52,7 @@ async def test_invalid_registration_is_rejected(node):
     for fields, message in [
         ({"command": "../shop"}, "directly in plugin_directory"),
         ({"command": "missing"}, "has no file"),
+        ({"command": "x" * 256}, "File name too long"),
         ({"command": "shop -a", "args": ["-b"]}, "must not specify args"),
         ({"sha256": "ab"}, "64 hexadecimal digits"),
         ({"version": "one"}, "not a valid semantic version"),
