@@ -129,7 +129,7 @@ class Context(NamedTuple):
         wait_subject = "approval" if self.flags.get_bool("wait-for-approval") else "the server"
         with translate_errors(error_prefix), show_progress_if_slow(self.streams.stderr, f"Waiting for {wait_subject}"):
             response = action()
-        if warning := response.headers.get(WARNING_HEADER):
+        if warning := response.get_header(WARNING_HEADER):
             self.streams.print_stderr(format_warnings([warning]))
         return response
 

@@ -110,6 +110,7 @@ def test_command_that_causes_a_failover_reuses_no_connection(vault, strongroom, 
     ],
 )
 def test_warning_of_a_204_is_printed_once(vault, strongroom, command, method, path):
-    vault.add_response(method, path, status=204, **{"X-Strongroom-Warning": "sessions remain"})
+    vault.add_response(method, path, status=204, x_strongroom_warning="sessions remain")  # as HAProxy spells it
     outcome = strongroom(*command.split())
     assert (outcome.code, outcome.err.count("sessions remain")) == (0, 1), outcome
+    assert "Peer removed" not in outcome.out

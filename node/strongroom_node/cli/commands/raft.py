@@ -116,7 +116,7 @@ def _require_server_id(context: Context) -> str:
 def _remove_peer(context: Context) -> int:
     body = {"server_id": _require_server_id(context)}
     response = context.call("Error removing the peer from raft cluster", "PUT", "sys/storage/raft/remove-peer", body)
-    if not response.headers.get("X-Strongroom-Warning"):  # the server warns if no node was removed
+    if not response.get_header("X-Strongroom-Warning"):  # the server warns if no node was removed
         context.streams.print_line("Peer removed successfully!")
     return OK
 

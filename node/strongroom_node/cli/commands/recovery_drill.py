@@ -87,7 +87,7 @@ class RecoveryDrill:
         problems = [problem[:_PROBLEM_CHARACTERS_MAX] for problem in report["problems"][:_PROBLEMS_MAX]]
         try:
             response = self._client.call("POST", DRILL_PATH, {**result, "id": marker_id, "problems": problems})
-            if warning := response.headers.get(WARNING_HEADER):
+            if warning := response.get_header(WARNING_HEADER):
                 report["warnings"].append(warning)
         except ClientError as client_error:
             report["warnings"].append(f"the result was not recorded in the cluster: {client_error}")
