@@ -88,3 +88,9 @@ def test_extra_requires_a_version_of_requests_that_can_trust_the_host_cas(projec
     requirements = tomllib.loads((PROJECT / project).read_text())["project"]["optional-dependencies"][extra]
     (minimum,) = re.findall(r"\brequests>=([0-9.]+)", " ".join(requirements))
     assert [int(part) for part in minimum.split(".")] >= [2, 32, 5]
+
+
+def test_aws_extra_has_the_http_client_of_the_sdk_on_every_system() -> None:
+    project = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
+    [requirement] = [item for item in project["dependencies"] if item.startswith("aiohttp")]
+    assert requirement.partition(";")[0] in project["optional-dependencies"]["awskms"]
