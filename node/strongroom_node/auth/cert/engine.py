@@ -55,11 +55,18 @@ class CertEngine(WebEngine, CachingEngine):
         return await CRLS.load_all(self.view)
 
 
-def load_role(data: bytes) -> LoadedRole:
-    """Decode a stored role and parse its certificates."""
+def load_role(data: bytes) -> LoadedRole | None:
+    """Decode a stored role and parse its certificates.
+
+    Return None if one is malformed, which an earlier version of `cryptography` may have accepted. Such a role admits
+    no client, and must not fail the logins with other roles.
+    """
     role = ROLES.decode(data)
-    responders = read_certificates(role.ocsp_ca_certificates) if role.ocsp_ca_certificates else ()
-    certificates = read_certificates(role.certificate)
+    try:
+        responders = read_certificates(role.ocsp_ca_certificates) if role.ocsp_ca_certificates else ()
+        certificates = read_certificates(role.certificate)
+    except ValueError:
+        return None
     # As in Vault, the chain that follows a client certificate is not trusted: it would admit every client of that CA.
     anchors = certificates if is_ca_certificate(certificates[0]) else certificates[:1]
     return LoadedRole(role, certificates, TrustAnchors(anchors), responders)

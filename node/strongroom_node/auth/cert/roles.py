@@ -42,14 +42,15 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _validate_ocsp_issuer(role: Role) -> None:
-    """Raise BadRequest if the role's OCSP check could never run. Vault stores such roles, so a takeover does too."""
-    if not role.ocsp_enabled:
-        return
-    first, *others = read_certificates(role.certificate)
+def _validate_role(role: Role) -> None:
+    """Raise BadRequest if a certificate is malformed, or if the role's OCSP check could never run.
+
+    Vault stores roles with such a check, so a takeover does too.
+    """
+    first, *others = _parse_certificates(role.certificate, "failed to parse certificate")
     if role.ocsp_ca_certificates:
-        others += read_certificates(role.ocsp_ca_certificates)
-    if not is_ca_certificate(first) and len(complete_pinned_chain(first, tuple(others))) == 1:
+        others += _parse_certificates(role.ocsp_ca_certificates, "failed to parse ocsp_ca_certificates")
+    if role.ocsp_enabled and not is_ca_certificate(first) and len(complete_pinned_chain(first, tuple(others))) == 1:
         raise BadRequest(
             "ocsp_enabled cannot apply without the client certificate's issuer, so a revoked certificate would log "
             "in: append the issuer to certificate, or set ocsp_enabled=false"
@@ -89,7 +90,7 @@ def _parse_certificates(pem: str, error_message: str) -> tuple[x509.Certificate,
     return certificates
 
 
-RECORD_CHECK: Final = RecordCheck("certs/", ROLES, _validate_ocsp_issuer)
+RECORD_CHECK: Final = RecordCheck("certs/", ROLES, _validate_role)
 
 PATHS = ROLES.paths(
     "certs/{name}",

@@ -6,6 +6,8 @@ from support.samples.certificates import SampleCA, build_unknown_extension
 from support.suites.differential.client_chains import KEY_TYPES, build_login_cases
 
 from strongroom_node.auth.cert import ENGINE
+from strongroom_node.auth.cert.records import ROLES, Role
+from strongroom_node.auth.cert.roles import RECORD_CHECK
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
@@ -167,3 +169,18 @@ async def test_deleting_the_role_ends_its_tokens(cert, ca):
     assert cert.describe_token(result) == "valid"
     await cert.request("delete", "certs/web")
     assert cert.describe_token(result) == "ended"
+
+
+@pytest.mark.parametrize("field", ["certificate", "ocsp_ca_certificates"])
+async def test_stored_role_with_a_malformed_certificate_is_reported_and_blocks_no_other_role(cert, ca, field):
+    """Releases up to 0.9.0 accepted an empty list of alternative names."""
+    malformed = SampleCA("Old", extensions=[build_unknown_extension("2.5.29.17", b"\x30\x00")])
+    with cert.view.transaction() as tx:
+        ROLES.put(tx, "old", None, Role(**{"certificate": ca.pem, field: malformed.pem}))
+    await cert.role("web", ca)
+    ann = ca.issue("ann")
+    assert (await cert.login(ann)).metadata["cert_name"] == "web"
+    with pytest.raises(BadRequest):
+        await cert.login(ann, name="old")
+    [(path, error)] = [rejection async for rejection in RECORD_CHECK.iter_rejections(cert.view)]
+    assert (path, "failed to parse" in str(error)) == ("certs/old", True)
