@@ -67,13 +67,16 @@ class Hasher:
         return PREFIX + outer.hexdigest()
 
     def hash_data(self, value: Any, unhashed_keys: frozenset[str]) -> Any:
-        """Hash like `hash_tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
+        """Hash like `hash_tree`, but replace an object with too many values or levels by one HMAC of its JSON."""
         if type(value) is dict and len(value) <= VALUES_MAX and _SCALAR_TYPES.issuperset(map(type, value.values())):
             return self.hash_tree(value, unhashed_keys)  # a flat object, as in most requests, needs no counting
         # The length of raw JSON is an upper bound on its number of values, so counting commas is rarely needed.
         if _count_values(value, len) > VALUES_MAX and _count_values(value, _count_commas) > VALUES_MAX:
             return self.hash_whole(value)
-        return self.hash_tree(value, unhashed_keys)
+        try:
+            return self.hash_tree(value, unhashed_keys)
+        except RecursionError:  # only a request's depth is limited, not that of a plugin's data or a provider's claims
+            return self.hash_whole(value)
 
     def hash_whole(self, value: Any) -> dict[str, str]:
         """Return the object that replaces data which is too large: one HMAC of its JSON encoding."""

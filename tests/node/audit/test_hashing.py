@@ -40,3 +40,10 @@ def test_data_is_hashed_as_one_value_only_above_the_value_count_limit_for_every_
     assert set(hasher.hash_data({"a": values}, frozenset())) == {"a"}
     if first_value != "\ud800":  # JSON cannot encode it either
         assert set(hasher.hash_data({"a": [*values, 0]}, frozenset())) == {WHOLE_OBJECT_KEY}
+
+
+@pytest.mark.parametrize("parse", [msgspec.json.decode, msgspec.Raw])
+def test_data_that_is_too_deep_to_traverse_is_hashed_as_a_whole(parse):
+    data = {"claim": parse(b"[" * 3000 + b'"hunter2"' + b"]" * 3000)}
+    hasher = Hasher(b"salt")
+    assert hasher.hash_data(data, frozenset()) == hasher.hash_whole(data)
