@@ -3,6 +3,9 @@
 import json
 from typing import Any, Final, NoReturn, Self
 
+DEPTH_MAX: Final = 300
+"""The limit of a request body. Parsers accept over 20,000 levels, but Python functions recurse only 1,000 times."""
+
 _ENCODE_TEXT: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
@@ -33,6 +36,17 @@ def read_json(text: str | bytes) -> Any:
 
 def _reject_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not a valid JSON number")
+
+
+def exceeds_depth(value: Any, depth_max: int) -> bool:
+    """Return whether a parsed document has more than `depth_max` levels of objects and arrays."""
+    level = [value]
+    for _ in range(depth_max + 1):
+        containers = [item for item in level if isinstance(item, dict | list)]
+        if not containers:
+            return False
+        level = [*(item.values() if isinstance(item, dict) else item) for item in containers]
+    return True
 
 
 def write_json(value: Any, indent: str = "") -> str:

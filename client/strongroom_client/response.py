@@ -4,11 +4,14 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from strongroom_client.errors import ResponseInvalid
-from strongroom_client.json_text import read_json
+from strongroom_client.json_text import DEPTH_MAX, exceeds_depth, read_json
 
 Body = dict[str, Any]
 RESPONSE_HEAD_BYTES_MAX = 1 << 20
 """The limit on all headers of a response. Gateways add cookies and security policies of tens of kilobytes."""
+
+RESPONSE_DEPTH_MAX = DEPTH_MAX + 10
+"""A response may have the data of a request, inside its envelope."""
 
 RESPONSE_BYTES_MAX = 128 * 1024 * 1024
 REDIRECTS = frozenset({301, 302, 307, 308})
@@ -80,6 +83,9 @@ class Response(NamedTuple):
             raise ResponseInvalid("the server's response is not JSON") from error
         if not isinstance(value, dict):
             raise ResponseInvalid("the server's response is not a JSON object")
+        bracket_count = self.body.count(b"{") + self.body.count(b"[")  # spares most responses the traversal
+        if bracket_count > RESPONSE_DEPTH_MAX and exceeds_depth(value, RESPONSE_DEPTH_MAX):
+            raise ResponseInvalid(f"the server's response is nested more than {RESPONSE_DEPTH_MAX} levels deep")
         return value
 
     def data(self) -> Body:

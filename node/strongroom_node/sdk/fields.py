@@ -8,6 +8,7 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
+from strongroom_client.json_text import DEPTH_MAX, exceeds_depth
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.canonical import fold_name
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
@@ -442,9 +443,13 @@ def _describe_type(value: Any) -> str:
 
 def _decode_json(text: str) -> Any:
     try:
-        return msgspec.json.decode(text)  # `json` would accept lone surrogates, which no response can encode
+        value = msgspec.json.decode(text)  # `json` would accept lone surrogates, which no response can encode
     except JSON_ERRORS as error:
         raise FieldInvalid("not a JSON object") from error
+    # The listener cannot see the levels inside a string. Counting brackets spares most values the traversal.
+    if text.count("{") + text.count("[") > DEPTH_MAX and exceeds_depth(value, DEPTH_MAX):
+        raise FieldInvalid(f"the JSON is nested more than {DEPTH_MAX} levels deep")
+    return value
 
 
 def _decode_base64(text: str) -> str:

@@ -1,7 +1,11 @@
 """The exact output of `read`, `write`, `delete`, `list`, `patch` and `unwrap`."""
 
+import json
+
 import pytest
 from support.fakes.vault import FakeVault
+
+from strongroom_client.response import RESPONSE_DEPTH_MAX
 
 ENVELOPE = {"request_id": "r1", "lease_id": "", "lease_duration": 0, "renewable": False, "warnings": None}
 
@@ -322,3 +326,13 @@ def test_503_error_is_printed_with_a_hint_for_its_cause(
     hint = strongroom("read", "cubbyhole/a").err.partition(f"* {reason}")[2]
     assert expected_hint in hint
     assert bool(hint.strip()) == bool(expected_hint)
+
+
+@pytest.mark.parametrize("flag", ["-format=table", "-format=json", "-format=yaml", "-field=a"])
+def test_response_beyond_the_depth_limit_is_an_error_instead_of_a_traceback(strongroom, vault, flag) -> None:
+    value = json.loads("[" * (RESPONSE_DEPTH_MAX - 2) + "]" * (RESPONSE_DEPTH_MAX - 2))
+    vault.add_response("GET", "kv/at-limit", {**ENVELOPE, "data": {"a": value}})
+    vault.add_response("GET", "kv/beyond", {**ENVELOPE, "data": {"a": [value]}})
+    assert strongroom("read", flag, "kv/at-limit").code == 0
+    outcome = strongroom("read", flag, "kv/beyond")
+    assert (outcome.code, "nested more than" in outcome.err) == (2, True)

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongroom_node.http.settings import JSONLimits
 from strongroom_node.sdk import fields
 from strongroom_node.sdk.errors import BadRequest
 
@@ -74,6 +75,17 @@ def test_invalid_value_is_rejected_with_the_field_name(field, bad):
     with pytest.raises(BadRequest) as raised:
         fields.coerce_fields({"f": field}, {"f": bad})
     assert '"f"' in str(raised.value)
+
+
+@pytest.mark.parametrize(("opening", "closing"), [("[", "]"), ('{"a":', "}")])
+def test_map_in_a_string_has_the_depth_limit_of_a_request_body(opening, closing):
+    def build_text(depth):
+        return '{"a":' + opening * (depth - 1) + "1" + closing * (depth - 1) + "}"
+
+    depth = JSONLimits().depth
+    assert fields.Map().coerce(build_text(depth))
+    with pytest.raises(fields.FieldInvalid, match=f"nested more than {depth} levels"):
+        fields.Map().coerce(build_text(depth + 1))
 
 
 def test_unknown_fields_are_dropped():
