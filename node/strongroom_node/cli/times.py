@@ -8,7 +8,8 @@ from strongroom_client.common.durations import SECOND, parse_duration
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.flags import Flags
 
-_TIME_OF_DAY: Final = re.compile(r"\d{1,2}:\d\d(:\d\d)?")
+_TIME_OF_DAY: Final = re.compile(r"([01]?\d|2[0-3]):\d\d(:\d\d)?")
+"""Excludes 24:00, which `time.fromisoformat` reads as 00:00."""
 
 
 def parse_time_flag(flags: Flags, name: str) -> str:
