@@ -18,7 +18,7 @@ from strongroom_client.response import Response
 from strongroom_client.retry import compute_retry_delay
 from strongroom_client.settings import Settings, settings_from_environment
 from strongroom_client.sync_client import DryRun, SyncClient
-from strongroom_client.transports.endpoint import follow_redirect
+from strongroom_client.transports.endpoint import Endpoint, follow_redirect
 
 
 class Naps:
@@ -87,6 +87,13 @@ def test_redirect_is_followed_once_with_the_token_and_the_body(vault: FakeVault)
         assert response.json() == {"data": {"k": 1}}
         assert active.requests[0].headers["X-Vault-Token"] == "hvs.secret"
         assert active.requests[0].json == {"x": 1}
+
+
+@pytest.mark.parametrize("path", ["//prefix/v1/kv/a", "/v1/kv/a;", "/v1/kv/a?version=1"])
+def test_redirect_keeps_the_exact_path(path: str) -> None:
+    endpoint = Endpoint(Settings(address="http://standby"))
+    request = follow_redirect(endpoint.build_request("GET", "kv/a", None, None, "", ""), f"http://active{path}")
+    assert endpoint.resolve_target(request).origin_form == path
 
 
 def test_password_in_the_address_is_sent_to_that_server_and_never_shown(vault: FakeVault) -> None:

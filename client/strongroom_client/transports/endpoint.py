@@ -23,7 +23,8 @@ class Target(NamedTuple):
     @property
     def origin_form(self) -> str:
         """The path and query, as the request line has them (RFC 9112, section 3.2.1)."""
-        return urlunsplit(("", "", self.url.path, self.url.query, ""))
+        # `urlunsplit` would put two more slashes before a path that starts with two.
+        return f"{self.url.path}?{self.url.query}" if self.url.query else self.url.path
 
 
 class Endpoint:
@@ -100,8 +101,6 @@ def follow_redirect(request: Request, location: str) -> Request | None:
         return None
     try:
         target = urlsplit(urljoin(request.url, location))
-        if urlsplit(location).path.endswith(";") and not target.path.endswith(";"):
-            target = target._replace(path=f"{target.path};")  # `urljoin` drops it, which would name another secret
         is_usable = target.scheme in PORTS and bool(target.hostname) and target.port != 0
     except ValueError:
         is_usable = False
