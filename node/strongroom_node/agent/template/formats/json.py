@@ -21,6 +21,8 @@ _ERROR_CONTEXTS: Final = {
     "Expecting property name enclosed in double quotes": "looking for beginning of object key string",
     "Expecting ':' delimiter": "after object key",
     "Expecting ',' delimiter": "after a value",
+    "Illegal trailing comma before end of array": "looking for beginning of value",
+    "Illegal trailing comma before end of object": "looking for beginning of object key string",
     "Extra data": "after top-level value",
 }
 
@@ -91,6 +93,8 @@ def parse_json(text: str) -> Any:
         if error.pos >= len(text) or error.msg.startswith("Unterminated"):
             raise FunctionError("unexpected end of JSON input") from None
         context = _ERROR_CONTEXTS.get(error.msg, "in string literal")
-        raise FunctionError(f"invalid character {{}} {context}", Excerpt(text, quote(text[error.pos], "'"))) from None
+        # Go names the bracket after a trailing comma.
+        character = text[error.pos + 1 :].lstrip()[0] if "trailing comma" in error.msg else text[error.pos]
+        raise FunctionError(f"invalid character {{}} {context}", Excerpt(text, quote(character, "'"))) from None
     except ValueError as error:
         raise FunctionError(f"invalid JSON: {error}") from None
