@@ -7,7 +7,7 @@ from typing import Final
 from strongroom_node.process.heap import release_free_pages
 
 GC_THRESHOLDS: Final = (20_000, 20, 50)
-"""The arguments of `gc.set_threshold`, far above Python's default of 700, because requests create almost no cycles.
+"""The arguments of `gc.set_threshold`, far above Python's default of 2,000, because requests create almost no cycles.
 
 Together with `gc.freeze`, this saves 1 to 8 % of a 20 us KV read, and avoids full collections that stall all requests.
 """

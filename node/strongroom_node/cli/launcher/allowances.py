@@ -15,7 +15,7 @@ def load_allowed_names(path: str) -> list[str]:
     try:
         tree = hcl.parse(decode_document(Path(path).read_bytes(), "the file"), has_secrets=True)
         return _select_names(tree, list_project_directories())
-    except (OSError, ValueError, RuntimeError) as error:  # RuntimeError: an unknown ~user, or a loop of links
+    except (OSError, ValueError, RuntimeError) as error:  # RuntimeError: an unknown ~user
         reason = error.strerror if isinstance(error, OSError) else error
         raise UsageFailed(escape_controls(f"Error in {path}: {reason}")) from error
 
