@@ -1,12 +1,17 @@
-"""Only a missing entry is an absence. Every other error is raised with its path."""
+"""Only a missing entry is an absence. Every other error is raised with its path, and the linters enforce it."""
 
 import os
+import re
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 from support.harness.faults.unreachable import create_loop, restrict
 
 from strongroom_client.common.paths import is_directory, is_file, is_symlink, list_matching, path_exists, walk_files
 
+PROJECT = Path(__file__).resolve().parents[3]
 PREDICATES = (path_exists, is_file, is_directory, is_symlink)
 LISTINGS = (lambda path: list_matching(path, "*"), lambda path: list(walk_files(path)))
 
@@ -76,3 +81,28 @@ def test_walk_does_not_skip_an_unreadable_subdirectory(tree):
 def test_on_error_replaces_an_error_but_not_an_absence(tree, predicate, on_error):
     assert predicate(create_loop(tree / "loop"), on_error=on_error) is on_error
     assert predicate(tree / "missing", on_error=on_error) is False
+
+
+def list_reported_lines(marker, *arguments, source=None):
+    command = [sys.executable, "-m", *arguments]
+    output = subprocess.run(command, cwd=PROJECT, input=source, capture_output=True, text=True, check=False).stdout
+    return [int(number) for number in re.findall(rf":(\d+):.*{marker}", output)]
+
+
+@pytest.mark.integration
+def test_ruff_rejects_the_functions():
+    names = ("path.exists", "path.lexists", "path.isfile", "path.isdir", "path.islink", "walk")
+    source = "\n".join(["import os", "import glob", *(f"os.{name}" for name in names)])
+    arguments = ("ruff", "check", "--output-format=concise", "--stdin-filename=node/strongroom_node/example.py")
+    assert list_reported_lines("common.paths", *arguments, source=source) == list(range(2, 9))
+
+
+@pytest.mark.integration
+def test_mypy_rejects_the_methods_of_path(tmp_path):
+    rejected = ["path.exists()", "(path / 'a').is_file()", "path.parent.is_dir()", "path.is_symlink()"]
+    rejected += ["path.glob('*')", "path.rglob('*')", "filter(Path.is_file, [path])", "either.exists()"]
+    header = ["from pathlib import Path", "class Store:", "    def exists(self) -> bool: return True"]
+    header += ["path: Path", "either: Path | Store", "Store().exists()", "path.stat()"]
+    (tmp_path / "example.py").write_text("\n".join(header + rejected))
+    lines = list_reported_lines("common.paths", "mypy", f"--cache-dir={tmp_path}/cache", f"{tmp_path}/example.py")
+    assert lines == [len(header) + number + 1 for number in range(len(rejected))]
