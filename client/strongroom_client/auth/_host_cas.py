@@ -20,8 +20,8 @@ def create_requests_session() -> Any:
         # This needs requests 2.32.5. Older releases do not call the method, or omit their own CAs from the context.
         def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> Any:
             host, options = super().build_connection_pool_key_attributes(request, verify, cert)
-            if verify is True:
-                return host, {**options, "ssl_context": create_client_context(Verification.FULL, has_own_cas=False)}
+            if verify:  # urllib3's own context is too strict for many corporate CAs; it loads a bundle into ours
+                options["ssl_context"] = create_client_context(Verification.FULL, has_own_cas=verify is not True)
             return host, options
 
     session = Session()
@@ -38,14 +38,16 @@ def create_botocore_session() -> Any:
     class HostCATransport(URLLib3Session):  # type: ignore[misc]  # the SDK has no annotations
         def _get_ssl_context(self) -> ssl.SSLContext:
             context: ssl.SSLContext = super()._get_ssl_context()
-            context.load_default_certs()
+            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Go, a trusted CA need not be a root
+            if not bundle:
+                context.load_default_certs()
             return context
 
     def send_request(request: Any, **_event: object) -> Any:
-        with closing(HostCATransport(proxies=get_environ_proxies(request.url))) as transport:
+        with closing(HostCATransport(verify=bundle or True, proxies=get_environ_proxies(request.url))) as transport:
             return transport.send(request)
 
     session = get_session()
-    if session.get_config_variable("ca_bundle") is None and "REQUESTS_CA_BUNDLE" not in os.environ:
-        session.register("before-send", send_request)  # botocore has no option that selects a transport
+    bundle = session.get_config_variable("ca_bundle") or os.environ.get("REQUESTS_CA_BUNDLE")
+    session.register("before-send", send_request)  # botocore has no option that selects a transport
     return session

@@ -26,6 +26,7 @@ NO_ACTIVE_NODE_ERRORS = (
 )
 SNAPSHOT_PATHS = ("/sys/storage/raft/snapshot", "/sys/drill/recovery", "/sys/undo/snapshot")
 SELF_EXPLANATORY_DENIALS = ("request was denied by", "this path requires MFA", "permission denied: MFA method")
+MULTI_REQUEST_COMMANDS = frozenset({"kv edit", "kv export", "kv import"})  # -output-policy shows only their first read
 PASSKEY_REMEDY = "\nA passkey is confirmed in the browser. Omit -non-interactive, and pass other factors with -mfa."
 ARGUMENT_COUNT_ERRORS = ("Not enough arguments", "Too many arguments", "Incorrect arguments")
 HELP_FLAGS = frozenset({"-h", "-help", "--help"})
@@ -167,6 +168,13 @@ def _load_and_run_command(match: CommandMatch, entry: CommandEntry, invocation: 
         name = f"{invocation.program} {match.name}"
         invocation.streams.print_stderr(f'"{name}" needs Linux: {error.name} is not available on this system.')
         return USAGE_ERROR
+    except OSError as error:
+        if error.filename is None:
+            raise
+        from strongroom_node.cli.formats.table import escape_controls
+
+        invocation.streams.print_stderr(escape_controls(f"Error: {error.filename}: {error.strerror}"))
+        return USAGE_ERROR
 
 
 def _run_command(match: CommandMatch, command: Command, invocation: Invocation) -> int:
@@ -215,14 +223,6 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         print_note("\nCheck the credentials and the second factor. The user may also be locked out or disabled.")
     elif not context.resolve_token():
         print_note(f'\nNo token was sent. To log in: "{program} login"')
-        if name in {"operator generate-root", "operator rekey"}:
-            family = name.removeprefix("operator ")
-            if family == "generate-root" and context.flags.get_bool("dr-token"):
-                family = "generate-operation-token"
-            print_note(
-                f'If you cannot log in, add "{family}" to enable_unauthenticated_access on the active node,'
-                " and reload it."
-            )
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if "paths" in command.argument_completions and context.arguments else ""
         from strongroom_node.cli.explain_hint import format_explain_hint, is_namespace_missing
@@ -233,9 +233,16 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
                 " Set -namespace or VAULT_NAMESPACE."
             )
         print_note(format_explain_hint(program, error.__cause__))
-        if not command.starts_program:
+        if not command.starts_program and name not in MULTI_REQUEST_COMMANDS:
             print_note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
         print_note(f'To check whether the token has expired: "{program} token lookup"')
+    if name in {"operator generate-root", "operator rekey"}:
+        family = name.removeprefix("operator ")
+        if family == "generate-root" and context.flags.get_bool("dr-token"):
+            family = "generate-operation-token"
+        print_note(
+            f'If you cannot log in, add "{family}" to enable_unauthenticated_access on the active node, and reload it.'
+        )
 
 
 def _explain_unsupported_snapshots(context: Context) -> None:

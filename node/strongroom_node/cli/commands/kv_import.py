@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_client.common.paths import is_directory, is_file, is_symlink
 from strongroom_client.decoding import decode_document
 from strongroom_client.json_text import find_unencodable_key, is_encodable
 from strongroom_node.cli.bulk import open_job
@@ -11,6 +12,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.kv_folder import (
     SecretWrite,
     StoredSecret,
+    WriteFailed,
     join_path,
     read_secrets,
     resolve_argument,
@@ -27,14 +29,17 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.secret_files.changes import compare_keys, describe_changes
 from strongroom_node.cli.secret_files.file_names import decode_file_path
 from strongroom_node.cli.secret_files.formats import parse_secret
+from strongroom_node.cli.secret_files.limits import check_limits
 from strongroom_node.cli.secret_files.variable_values import format_variable
 from strongroom_node.cli.streams import STDIN_LABEL, read_file
+
+_RESUME_ADVICE: Final = "Run the command again to resume."
 
 
 def _import_secrets(context: Context) -> int:
     target = resolve_argument(context)
     source = context.arguments[1]
-    if source and source != "-" and Path(source).is_dir():
+    if source and source != "-" and is_directory(source):
         files = {join_path(target, name): path for name, path in _find_files(context, Path(source)).items()}
     elif not target.key or context.arguments[0].endswith("/"):
         raise UsageFailed(f"{source} is not a directory. To import one file, specify the path of its secret.")
@@ -48,9 +53,11 @@ def _import_secrets(context: Context) -> int:
         for (kv, data), previous in zip(secrets.items(), stored_secrets, strict=True)
         if (write := _plan_write(context, kv, data, previous, is_dotenv=_is_dotenv_name(files[kv])))
     ]
+    for write in writes:
+        _check_write(write, secrets[write.kv], files[write.kv])
     if writes:
         confirm_plan(context, list(map(_describe_write, writes)))
-        _apply_writes(context, writes)
+        _apply_writes(context, writes, files)
     unchanged_count = len(secrets) - len(writes)
     return report_success(
         context,
@@ -68,11 +75,10 @@ def _find_files(context: Context, directory: Path) -> dict[str, str]:
     """Return the file of each secret, by the secret's relative name. Raises UsageFailed."""
     files: dict[str, str] = {}
     try:
-        paths = list(_walk_directory(directory))
+        entries = list(_walk_directory(directory))
     except OSError as error:
         raise _build_file_error(str(error.filename), error.strerror) from error
-    for path in paths:
-        is_eligible = not path.name.startswith(".") and not path.is_symlink() and path.is_file()
+    for path, is_eligible in entries:
         try:
             name = decode_file_path(path.relative_to(directory).parts) if is_eligible else None
         except ValueError as error:
@@ -89,21 +95,30 @@ def _find_files(context: Context, directory: Path) -> dict[str, str]:
     return files
 
 
-def _walk_directory(directory: Path) -> Iterator[Path]:
-    """Yield the entries at any depth. Links are not followed: in a cloned directory, one may lead to any file."""
+def _walk_directory(directory: Path) -> Iterator[tuple[Path, bool]]:
+    """Yield the entries at any depth, and whether each is a regular file that is not hidden.
+
+    Links are not followed: in a cloned directory, one may lead to any file.
+    """
     for path in sorted(directory.iterdir()):
-        if path.is_dir() and not path.is_symlink() and not path.name.startswith("."):
+        if path.name.startswith(".") or is_symlink(path):
+            yield path, False
+        elif is_directory(path):
             yield from _walk_directory(path)
         else:
-            yield path
+            yield path, is_file(path)
 
 
 def _build_file_error(path: str, problem: object) -> UsageFailed:
     return UsageFailed(escape_controls(f"Nothing was imported. {path}: {problem}"))
 
 
+def _format_label(path: str) -> str:
+    return STDIN_LABEL if path == "-" else path
+
+
 def _parse_file(context: Context, path: str) -> dict[str, Any]:
-    label = STDIN_LABEL if path == "-" else path
+    label = _format_label(path)
     try:
         text = decode_document(context.streams.read_bytes() if path == "-" else read_file(path), "the file")
         name = "" if path == "-" else Path(path).name
@@ -134,28 +149,50 @@ def _plan_write(
     return SecretWrite(kv, data, previous) if previous.data is None or compare_keys(current, data) else None
 
 
+def _check_write(write: SecretWrite, imported: dict[str, Any], path: str) -> None:
+    """Raise UsageFailed if the secret would exceed a limit of KV, which would stop the import half way."""
+    try:
+        check_limits(write.data)
+    except ValueError as error:
+        has_kept_keys = len(write.data) > len(imported)
+        note = f" That includes the other keys of {write.kv.v1_path}, which -replace removes." if has_kept_keys else ""
+        raise _build_file_error(_format_label(path), f"{error}{note}") from error
+
+
 def _describe_write(write: SecretWrite) -> str:
     kv, data, previous = write
     verb = "Create" if previous.data is None else "Update" if kv.version == 2 else "Overwrite unversioned"
     return f"{verb} {kv.v1_path}: {describe_changes(compare_keys(previous.data or {}, data)) or 'no keys'}"
 
 
-def _apply_writes(context: Context, writes: list[SecretWrite]) -> None:
+def _apply_writes(context: Context, writes: list[SecretWrite], files: dict[KVPath, str]) -> None:
     written_count = 0
 
     def describe_state() -> str:
         """Give a lower bound, because a write whose response is missing may have succeeded."""
-        return f"At least {written_count:,} of {len(writes):,} secrets were written. Run the command again to resume."
+        return f"At least {written_count:,} of {len(writes):,} secrets were written."
 
     try:
         with handle_first_signal(interrupt_command), open_job(context) as bulk:
             for _ in write_secrets(bulk, writes):
                 written_count += 1
     except CommandFailed as error:
-        raise CommandFailed(f"{error}\n\n{describe_state()}", error.code) from error.__cause__
+        advice = _advise_after_failure(error, files)
+        raise CommandFailed(f"{error}\n\n{describe_state()} {advice}", error.code) from error.__cause__
     except KeyboardInterrupt:
-        context.streams.print_stderr(f"Interrupted. {describe_state()}")
+        context.streams.print_stderr(f"Interrupted. {describe_state()} {_RESUME_ADVICE}")
         raise
+
+
+def _advise_after_failure(error: CommandFailed, files: dict[KVPath, str]) -> str:
+    """Return the next step. A plain repetition would stop at a rejected secret again."""
+    file = escape_controls(_format_label(files[error.kv])) if isinstance(error, WriteFailed) else ""
+    is_removable = bool(file) and len(files) > 1
+    if error.status == 403:
+        return f"To resume, use a token that may write this secret{f', or remove {file}' if is_removable else ''}."
+    if file and error.status in {400, 413}:
+        return f"Correct {'or remove ' if is_removable else ''}{file} before you run the command again."
+    return "Check that the mount still exists." if error.status == 404 else _RESUME_ADVICE
 
 
 IMPORT: Final = Command(

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
-import aiomysql
 import structlog
 from pymysql.err import Error
 
@@ -31,8 +30,7 @@ from strongroom_node.engines.database.plugins.tls import build_client_context, r
 from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import MYSQL, Statement, quote_sql
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
-from strongroom_storage.library_internals import require_internals
-from strongroom_storage.mysql_driver import TLSEnforcingConnection
+from strongroom_storage.mysql_driver import QuietCursor, TLSEnforcingConnection
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
 _UNREACHABLE_CODES: Final = frozenset({
@@ -46,6 +44,7 @@ _ACCESS_DENIED_CODES: Final = frozenset({1142, 1143, 1227})
 _WRONG_PASSWORD: Final = 1045
 _USER_LIMIT_CODES: Final = frozenset({1203, 1226})
 _NO_SUCH_SESSION: Final = 1094
+_KILL_DENIED: Final = 1095
 
 _IDLE_TIMEOUT_SECONDS: Final = 600
 """Idle timeout, so that the server closes the session if this node dies."""
@@ -54,22 +53,17 @@ _STATELESS_COMMANDS: Final = ("CREATE USER ", "ALTER USER ", "DROP USER ", "GRAN
 """Commands that leave the session unchanged. Any other, such as USE or SET, may leave state until the next login."""
 _SQL_MODE: Final = "sql_mode = REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', '')"
 """The session setting that enables backslash escapes, which the quoting of values relies on."""
-_KILL_SESSION_PRIVILEGES: Final = "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB)"
+_KILL_SESSION_PRIVILEGES: Final = (
+    "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB; EXECUTE on mysql.rds_kill in Amazon RDS)"
+)
 
 _log = structlog.get_logger("database")
-
-require_internals(aiomysql.Cursor, "_show_warnings")
-
-
-class _Cursor(aiomysql.Cursor):  # type: ignore[misc]  # the driver has no types
-    async def _show_warnings(self, conn: Any) -> None:
-        """Skip the server's warnings, which the driver would print. They may quote a password."""
 
 
 class MySQLSession:
     """A MySQL session. See `port.DatabaseSession`."""
 
-    def __init__(self, connection: aiomysql.Connection, *, is_mariadb: bool) -> None:
+    def __init__(self, connection: TLSEnforcingConnection, *, is_mariadb: bool) -> None:
         self._connection = connection
         self.server = ServerInfo(may_outlast_timeout=not is_mariadb)  # MySQL applies timeouts only to reads
         session_settings = [
@@ -83,7 +77,7 @@ class MySQLSession:
         self._set_timeouts_sql = f"SET SESSION {', '.join(session_settings)}"
 
     async def _query(self, statement: str) -> tuple[tuple[Any, ...], ...]:
-        cursor = await self._connection.cursor(_Cursor)
+        cursor = await self._connection.cursor(QuietCursor)
         await cursor.execute(statement)
         rows = await cursor.fetchall()
         await cursor.close()
@@ -245,7 +239,12 @@ class MySQLSession:
 
     async def _kill_session(self, session_id: int) -> None:
         try:
-            await self._query(f"KILL {session_id}")
+            try:
+                await self._query(f"KILL {session_id}")
+            except Error as error:
+                if _get_error_code(error) != _KILL_DENIED:
+                    raise
+                await self._query(f"CALL mysql.rds_kill({session_id})")  # Amazon RDS does not grant CONNECTION_ADMIN
         except Error as error:
             if _get_error_code(error) != _NO_SUCH_SESSION:
                 raise
