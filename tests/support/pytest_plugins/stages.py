@@ -94,6 +94,7 @@ RULES = (
         " packaging/test_wheel.py"
         " node/core/test_reads_that_write.py node/server/test_startup_imports.py node/system/test_tool_access.py",
     ),
+    Rule("integration", FAST, "node/restore/test_model.py"),  # the model of credentials, for half a minute
     Rule("costly", is_costly),
     Rule("integration", FAST),
     Rule("conformance", select(name=is_gate_scenario), "compat/test_conformance.py"),

@@ -1,0 +1,124 @@
+"""Create, use and delete users, entities, roles and secret IDs."""
+
+from support.suites.credentials.model import Item
+from support.suites.credentials.operations.mounts import move_to_trash
+from support.suites.credentials.operations.registry import LONG_TTL_DAYS, TTL_DAYS, is_free, operation, select
+from support.suites.credentials.world import World, probe_secret_id
+
+# --- users and entities
+
+
+@operation(
+    "userpass",
+    4,
+    mount=select("userpass"),
+    name=("ann", "bob"),
+    when=lambda world, mount, name: is_free(world, mount, f"users/{name}"),
+)
+async def create_user(world, mount, name):
+    await change_password(world, world.add("user", mount, f"users/{name}"))
+
+
+@operation("userpass", 2, user=select("user"))
+async def change_password(world, user):
+    world.model.end(world.model.find(user, "password", ""))
+    password = world.add("password", user, value=f"password-{world.step_number}")
+    await world.write(user.path, password=password.value, token_policies=["app"])
+
+
+@operation("userpass", 3, password=select("password"), when=lambda world, password: world.model.should_work(password))
+async def log_in_with_password(world, password):
+    token, entity = await world.log_in(password)
+    user, mount = password.parent, password.parent.parent
+    world.add("token", mount.parent, value=token, ends_with=frozenset({user, mount, entity}))
+
+
+@operation("userpass", 3, user=select("user"))
+async def delete_user(world, user):
+    await world.delete(user.path)
+    alias = world.model.find(user.parent, "alias", user.name)
+    world.model.end(user, alias if alias and alias.works else None)  # the alias of a disabled entity stays
+
+
+@operation("userpass", 1, mount=select("userpass"))
+async def destroy_auth_method(world, mount):
+    """Delete the users and then their auth method, as `terraform destroy` does."""
+    for user in select("user", where=lambda item: item.parent is mount and item.exists)(world):
+        await delete_user(world, user)
+    await move_to_trash(world, mount)
+
+
+@operation("userpass", 1, entity=select("entity"))
+async def offboard(world, entity):
+    await world.write(f"{entity.parent.path}sys/offboard/{entity.value}")
+    entity.is_suspended = True
+    world.model.end_sessions(entity)
+
+
+@operation("userpass", 1, entity=select("entity", where=lambda item: item.exists and item.is_suspended))
+async def enable_entity(world, entity):
+    await world.write(entity.path, disabled=False)
+    entity.is_suspended = False
+    world.enabled_again.add(entity)
+
+
+def has_specified_fate(world: World, entity: Item) -> bool:
+    """Exclude two deletions, after which the manual does not say what returns with an auth method.
+
+    The entity was offboarded and enabled again; or its alias is all that a method in the trash has left.
+    """
+    mounts = [x.parent for x in world.model.items if x.needs is entity and x.state == "live"]
+    users = select("user", where=lambda item: item.state == "live" and item.parent in mounts)(world)
+    return entity not in world.enabled_again and (bool(users) or all(mount.exists for mount in mounts))
+
+
+@operation("userpass", 2, entity=select("entity", where=lambda item: item.exists), when=has_specified_fate)
+async def delete_entity(world, entity):
+    await world.delete(entity.path)
+    world.model.end(entity)
+
+
+# --- roles and secret IDs
+
+
+@operation(
+    "approle",
+    4,
+    mount=select("approle"),
+    name=("ci", "web", "cron"),
+    when=lambda world, mount, name: is_free(world, mount, f"role/{name}"),
+)
+async def create_role(world, mount, name):
+    """Create a role with a secret ID. Its role ID is fixed, so only the secret IDs tell it from a namesake."""
+    role = world.add("role", mount, f"role/{name}")
+    await world.write(role.path, role_id=role.name, token_policies=["app"])
+    await create_secret_id(world, role, LONG_TTL_DAYS)
+
+
+@operation("approle", 2, role=select("role"), days=TTL_DAYS)
+async def create_secret_id(world, role, days):
+    secret_id = (await world.write(f"{role.path}/secret-id", ttl=f"{days}d")).data["secret_id"]
+    world.add("secret ID", role, value=secret_id, expiry_day=world.model.day + days)
+
+
+@operation("approle", 3, secret_id=select("secret ID"))
+async def destroy_secret_id(world, secret_id):
+    await world.write(f"{secret_id.path}/secret-id/destroy", secret_id=secret_id.value)
+    world.model.end(secret_id)
+
+
+@operation("approle", 4, secret_id=select("secret ID"))
+async def log_in_with_secret_id(world, secret_id):
+    role, mount = secret_id.parent, secret_id.parent.parent
+    token = (await probe_secret_id(world, secret_id)).auth.client_token
+    world.add("token", mount.parent, value=token, ends_with=frozenset({role, mount}))
+
+
+@operation("approle", 3, role=select("role"))
+async def delete_role(world, role):
+    """Delete a role. Its tokens end, but their leases are detached, and end only with the auth method."""
+    await world.delete(role.path)
+    for lease in select("lease", where=lambda item: item.exists and role in item.ends_with)(world):
+        lease.ends_with = frozenset({role.parent})
+        world.model.cases["lease is detached"] += 1
+    world.model.end(role)
