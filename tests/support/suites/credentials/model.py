@@ -32,7 +32,7 @@ class Item:
     value: str = field(default="", repr=False)  # what a client presents, or the ID of the object
     label: str = ""  # its name in a printed history
     state: Literal["live", "trashed", "ended"] = "live"
-    is_suspended: bool = False  # a disabled entity, or a soft-deleted key
+    is_suspended: bool = False  # a disabled entity, a soft-deleted key, or a certificate on its CRL
     needs: Item | None = None  # it works only while that item does
     ends_with: frozenset[Item] = frozenset()  # it ends for good if one of these ends or goes to the trash
     expiry_day: float = math.inf  # of its TTL, or of its time in the trash
@@ -105,4 +105,4 @@ class Model:
         return {item: copy(item) for item in self.items}
 
     def rewind(self, item: Item, snapshot: Snapshot) -> None:
-        vars(item).update(vars(snapshot[item]) if item in snapshot else {"state": "ended"})
+        vars(item).update(vars(snapshot[item]) if item in snapshot else {"state": "ended", "is_suspended": False})

@@ -39,6 +39,8 @@ class Restore:
             elif item.kind in {"user", "entity"} and not namesake:
                 self._require_named("still_deleted", item, f"deleted {item.kind} stays deleted")
         for item in children:
+            if item.kind == "certificate" and item in self.snapshot and self.snapshot[item].is_suspended:
+                self.model.end(item)  # an older snapshot may have brought its erased mount back without the revocation
             if item not in saved and item.state == "live":
                 if item.kind == "secret":
                     self.model.end(item)

@@ -26,6 +26,7 @@ async def issue_certificate(world, ca):
 async def revoke_certificate(world, certificate):
     """Revoke a certificate, even one whose CA is deleted."""
     await world.write(f"{certificate.path}revoke", serial_number=certificate.value)
+    certificate.is_suspended = True
     world.model.end(certificate)
 
 

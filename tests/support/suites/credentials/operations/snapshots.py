@@ -118,7 +118,7 @@ async def restore_exactly(world, backup):
     for item in world.model.items:
         former_state = item.state
         world.model.rewind(item, backup.snapshot)
-        if item.kind in {"lease", "batch token"} and item.state != former_state:
+        if item.kind in {"lease", "batch token"} and (item.state != former_state or item not in backup.snapshot):
             world.unpredictable.add(item)
     world.ancestors = [*backup.ancestors, backup]
     await world.cluster.run_background_work()
