@@ -55,13 +55,31 @@ def iter_lines(paths: Mapping[str, Sequence[str]], *, is_summary: bool = False) 
             yield f"{heading + ':':<{width}} {_summarize(names) if is_summary else ', '.join(names)}"
 
 
-def _summarize(paths: Sequence[str]) -> str:
+def _summarize(paths: Sequence[str], location: str = f" in {REPORT_PATH}") -> str:
     first_paths = sorted(paths, key=lambda path: not path.endswith("/"))[:_SUMMARY_NAMES_MAX]
     sizes = accumulate(len(path.encode("unicode_escape")) + 2 for path in first_paths)
     names = [path for path, size in zip(first_paths, sizes, strict=True) if size <= _SUMMARY_LINE_BYTES_MAX]
     if omitted_count := len(paths) - len(names):
-        names.append(f"{omitted_count} more in {REPORT_PATH}")
+        names.append(f"{omitted_count} more{location}")
     return ", ".join(names)
+
+
+def describe_older_credentials(current: Barrier, snapshot_index: int) -> list[str]:
+    """Warn if the previous restore had an older snapshot than this one, and brought back credentials from it."""
+    report = read_report(current)
+    restore_index = current.view(RESTORE_REPORT_PREFIX).get_modify_index(_build_chunk_key(0))
+    if report is None or not report.snapshot_index < snapshot_index < restore_index:
+        return []
+    if not (paths := report.paths[Outcome.RETURNED]):
+        return []
+    return [
+        f"These keep the credentials of the older snapshot that was restored before: {_summarize(paths, '')}. To give"
+        " them this snapshot's, delete or erase them, and restore again."
+    ]
+
+
+def _build_chunk_key(offset: int) -> str:
+    return f"{offset:016x}"
 
 
 def store_report(barrier: Barrier, report: RestoreReport) -> None:
@@ -69,7 +87,7 @@ def store_report(barrier: Barrier, report: RestoreReport) -> None:
     packed = msgspec.msgpack.encode(report)
     for offset in range(0, len(packed), _CHUNK_BYTES):
         with barrier.view(RESTORE_REPORT_PREFIX).transaction() as tx:
-            tx.put(f"{offset:016x}", packed[offset : offset + _CHUNK_BYTES])
+            tx.put(_build_chunk_key(offset), packed[offset : offset + _CHUNK_BYTES])
 
 
 def read_report(barrier: Barrier) -> RestoreReport | None:

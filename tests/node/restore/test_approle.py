@@ -76,3 +76,20 @@ async def test_role_stays_deleted_if_another_has_its_role_id(root_node):
     await root_node.restore(archive)
     assert await root_node.read_report() == {"still_deleted": [ROLE], "kept": [f"{ROLE}-2"]}
     assert not await can_log_in(root_node, secret_id)
+
+
+async def test_later_snapshot_warns_of_a_role_that_an_earlier_one_returned_and_its_remedy_works(root_node):
+    node = root_node
+    await create_role(node)
+    destroyed = await create_secret_id(node)
+    too_early = await node.save()
+    await node.write(f"{ROLE}/secret-id/destroy", secret_id=destroyed)
+    archive = await node.save()
+    await node.delete(ROLE)
+    warning = f"the older snapshot that was restored before: {ROLE}."
+    await node.restore(too_early)
+    assert warning in await node.restore(archive)
+    await node.delete(ROLE)
+    assert warning not in await node.restore(archive)
+    assert not await can_log_in(node, destroyed)
+    assert warning not in await node.restore(await node.save())
