@@ -72,10 +72,11 @@ def describe_older_credentials(current: Barrier, snapshot_index: int) -> list[st
         return []
     if not (paths := report.paths[Outcome.RETURNED]):
         return []
-    return [
+    warning = (
         f"These keep the credentials of the older snapshot that was restored before: {_summarize(paths, '')}. To give"
         " them this snapshot's, delete or erase them, and restore again."
-    ]
+    )
+    return [warning]
 
 
 def _build_chunk_key(offset: int) -> str:

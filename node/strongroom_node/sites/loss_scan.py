@@ -7,7 +7,6 @@ uses it for the log entries after the time that it recovers.
 import asyncio
 import re
 from collections import defaultdict
-from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace

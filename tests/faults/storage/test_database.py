@@ -80,8 +80,8 @@ def create_copy(cluster, database_server, dump):
 @pytest.mark.parametrize("is_clone", [False, True], ids=["under running nodes", "clone"])
 def test_snapshot_that_is_newer_than_a_dump_needs_exact(tmp_path, account, database_server, is_clone):
     path = "sys/storage/raft/snapshot"
-    with running_database_cluster(tmp_path, account.url, 1) as cluster:
-        node = cluster.leader()
+    with running_database_cluster(tmp_path, account.url, 1) as source:
+        cluster, node = source, source.leader()
         older = cluster.root(node, "GET", path).raw
         dump = account.dump()
         cluster.root(node, "PUT", SECRET, {"state": "lost"})

@@ -137,7 +137,7 @@ def test_previous_release_serves_a_restored_state_with_its_decisions_and_its_hol
 
 @pytest.mark.slow
 def test_snapshots_from_before_an_upgrade_and_a_rollback_keep_credentials(tmp_path, storage):
-    released = unpack(tmp_path, RELEASE_COMMITS["0.10.0"])
+    released = unpack(tmp_path, PREVIOUS)
     with running_kv_cluster(tmp_path, 3, STATIC_SEAL, storage=storage, binary=released, environment=PATIENT) as cluster:
         revoked = create_token(cluster.leader())
         archives = []
