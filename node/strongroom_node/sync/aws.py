@@ -87,8 +87,10 @@ class SecretsManager:
             if provider_state.get("arn") and await self._update_or_restore(value, provider_state):
                 return
             is_written = await self._create(name, value, provider_state) == value
-            if not is_written and not await self._update_or_restore(value, provider_state):
-                await self._create(name, value, provider_state)
+            if is_written or await self._update_or_restore(value, provider_state):
+                return
+            if await self._create(name, value, provider_state) != value:
+                await self._update(value, provider_state)  # fails while AWS is still erasing the former secret
         except aws.AWSErrorResponse as error:
             raise _translate_error(error) from error
 

@@ -134,6 +134,22 @@ async def test_copy_is_created_anew_if_restoring_is_denied(synced, store):
     assert store.cloud.arns["app"] != arn
 
 
+async def test_copy_is_not_reported_as_synced_while_aws_is_still_erasing_its_predecessor(synced, store, monkeypatch):
+    store.allow_reading_tags()
+    await apply(synced, DELETE_VERSION)
+    call = store.cloud.call
+
+    def call_with_slow_erasure(action, **parameters):
+        is_forced = parameters.get("ForceDeleteWithoutRecovery")
+        return call("DescribeSecret", SecretId="app") if is_forced else call(action, **parameters)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(store.cloud, "call", call_with_slow_erasure)
+        assert (await apply(synced, UNDELETE), store.read_values()) == (["CLIENT_SIDE_ERROR"], {})
+    store.erase("app")
+    assert (await synced.settle(60), store.read_values()) == (["SYNCED"], VALUES)
+
+
 async def test_error_names_the_permission_if_restoring_and_forcing_are_denied(synced, store):
     store.cloud.denied_deletions.add(True)
     await apply(synced, DELETE_VERSION)
