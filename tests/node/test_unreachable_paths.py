@@ -158,6 +158,16 @@ def test_configuration_file_behind_a_denied_link_is_named(tmp_path):
         read_path(tmp_path / "config", {})
 
 
+def test_configuration_file_behind_a_dangling_link_is_named(tmp_path):
+    put_file(tmp_path / "server.hcl")
+    (tmp_path / "directory.hcl").mkdir()
+    (tmp_path / ".#server.hcl").symlink_to("editor@host.1")
+    assert len(read_path(tmp_path, {})) == 1
+    (tmp_path / "audit.hcl").symlink_to("unmounted/audit.hcl")
+    with pytest.raises(ConfigInvalid, match=r"audit\.hcl: No such file or directory"):
+        read_path(tmp_path, {})
+
+
 def test_vault_data_is_recognized_in_a_directory_that_only_vault_may_enter(tmp_path):
     keyring = put_file(tmp_path / "core/_keyring")
     with restrict(keyring.parent), pytest.raises(ConfigInvalid, match="operator takeover"):

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from strongroom_client.common.paths import is_directory, is_file
+from strongroom_client.common.paths import is_directory, is_file, path_exists
 from strongroom_client.decoding import decode_document
 from strongroom_node.config.report import ConfigInvalid, NoticeCollector
 from strongroom_node.hcl import HCLError, Limits, ObjectValue, parse
@@ -103,8 +103,8 @@ def _list_config_files(path: Path) -> Iterator[Path]:
         return
     for file in sorted(path.iterdir()):
         is_hidden_or_backup = file.name.startswith((".", "#")) or file.name.endswith(("~", "#"))
-        if file.suffix in _SUFFIXES and not is_hidden_or_backup and is_file(file):
-            yield file
+        if file.suffix in _SUFFIXES and not is_hidden_or_backup and (is_file(file) or not path_exists(file)):
+            yield file  # reading it reports a dangling link, such as one into a volume that is not mounted
 
 
 def _read_config_file(file: Path) -> str:
