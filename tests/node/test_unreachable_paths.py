@@ -14,9 +14,11 @@ from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings
 from strongroom_client.transports.tls import create_tls_context
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, list_checkpoints
+from strongroom_cluster.database.port import DatabaseUnreachable
 from strongroom_cluster.health.quarantine import MARKER_FILE, Quarantine
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.postgresql.address import ConnectionURLInvalid, parse_connection_url
+from strongroom_cluster.postgresql.connection import connect
 from strongroom_cluster.raft.disk.quorum_recovery import find_peers_file
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.transfer import require_empty_directory
@@ -166,6 +168,14 @@ def test_configuration_file_behind_a_dangling_link_is_named(tmp_path):
     (tmp_path / "audit.hcl").symlink_to("unmounted/audit.hcl")
     with pytest.raises(ConfigInvalid, match=r"audit\.hcl: No such file or directory"):
         read_path(tmp_path, {})
+
+
+async def test_default_tls_file_of_postgresql_under_another_users_home_is_named(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    with restrict(tmp_path):
+        address = parse_connection_url(f"host={tmp_path} user=app password=p sslmode=prefer", {})
+        with pytest.raises(DatabaseUnreachable, match=rf"{tmp_path}/\.postgresql/.*: Permission denied; .* HOME"):
+            await connect(address, address.servers[0], "test")
 
 
 def test_vault_data_is_recognized_in_a_directory_that_only_vault_may_enter(tmp_path):

@@ -227,7 +227,14 @@ async def _log_in(
             f"{server_address} did not respond within {time.monotonic() - started_at:.0f} s"
         ) from error
     except (asyncpg.PostgresError, *_CONNECTION_ERRORS, ValueError) as error:
-        if isinstance(error, OSError) and error.filename:  # not quoted, because a key may have been given in its place
-            raise DatabaseUnreachable(f"{server_address}: cannot read a TLS file: {error.strerror}") from error
+        if isinstance(error, OSError) and error.filename:
+            raise DatabaseUnreachable(f"{server_address}: {_describe_file_error(error)}") from error
         raise DatabaseUnreachable(f"{server_address}: {str(error) or type(error).__name__}") from error
     return PostgresqlConnection(connection, server_address)
+
+
+def _describe_file_error(error: OSError) -> str:
+    """Name only libpq's default files. A configured name may be a key that was given in its file's place."""
+    if isinstance(error, PermissionError) and "/.postgresql/" in str(error.filename):
+        return f"cannot read {error.filename}: {error.strerror}; correct the permissions, or set HOME to another path"
+    return f"cannot read a TLS file: {error.strerror}"
