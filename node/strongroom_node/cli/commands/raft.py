@@ -3,6 +3,7 @@
 from typing import Final
 
 from strongroom_client.decoding import decode_document
+from strongroom_client.request import WARNING_HEADER
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
@@ -116,7 +117,7 @@ def _require_server_id(context: Context) -> str:
 def _remove_peer(context: Context) -> int:
     body = {"server_id": _require_server_id(context)}
     response = context.call("Error removing the peer from raft cluster", "PUT", "sys/storage/raft/remove-peer", body)
-    if not response.get_header("X-Strongroom-Warning"):  # the server warns if no node was removed
+    if not response.get_header(WARNING_HEADER):  # the server warns if no node was removed
         context.streams.print_line("Peer removed successfully!")
     return OK
 
