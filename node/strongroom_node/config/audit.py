@@ -58,7 +58,7 @@ def _decode_device(block: Block, collector: NoticeCollector) -> DeviceDeclaratio
     try:
         sink_options, directories = _resolve_file(options) if kind == "file" else (options, file.AllowedDirectories())
         registry.check_options(kind, sink_options, directories)
-    except (BadRequest, OSError, RuntimeError, ValueError) as error:  # the last three come from resolving a path
+    except (BadRequest, OSError, ValueError) as error:  # the last two come from resolving a path
         raise HCLError(block.position, f'audit "{kind}" "{path}": {error}') from None
     return DeviceDeclaration(
         path=f"{path}/",

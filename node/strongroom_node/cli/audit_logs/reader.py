@@ -211,7 +211,7 @@ def _open_log(stack: ExitStack, group: list[str], *, is_expanded: bool) -> Local
     """List the files for paths of one log. Return the paths if they must be read as they are named, such as pipes."""
     if not hasattr(os, "O_DIRECTORY"):  # Windows cannot open a directory
         return group
-    with suppress(OSError, RuntimeError):  # the latter is a loop of symbolic links
+    with suppress(OSError):
         paths = [path.resolve() if is_symlink(path) else path for path in map(Path, group)]
         directory = paths[0].parent
         if "-" in group or any(path.parent != directory or (path_exists(path) and not is_file(path)) for path in paths):
