@@ -94,7 +94,9 @@ class MountManager:
         # Once the mount is gone, secret sync deletes the copies of its secrets from their destinations.
         await components.sync.enqueue_mount(mount.accessor)
         if mount.is_auth:
-            await components.identity.delete_mount_aliases(mount)
+            # A deleted user's alias in the trash would keep a restore from returning the snapshot's users.
+            is_obsolete = components.deletions.user_aliases.is_obsolete
+            await components.identity.delete_mount_aliases(mount, is_obsolete=is_obsolete)
             components.lockout.delete_for_mount(mount.accessor)
         now = components.now()
         entry = TrashedMount(

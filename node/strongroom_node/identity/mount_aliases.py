@@ -5,14 +5,16 @@ Without its aliases, a restored method would give each user a new entity: one wi
 `entity/<alias id>` or `group/<alias id>`.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_node.identity import entities, groups, keys
-from strongroom_node.identity.records import Alias, encode
+from strongroom_node.identity.records import Alias, Entity, encode
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -25,13 +27,18 @@ ENTITY_ALIAS_PREFIX: Final = BACKUP_PREFIX + "entity/"
 
 decode_alias: Final = msgpack.Decoder(Alias).decode
 
+type AliasFilter = Callable[[Transaction, Entity, Alias], bool]
 
-async def delete_aliases(view: StorageView, accessor: str, backup: StorageView, now: int) -> None:
-    """Move a mount's aliases from the view `identity/` to `backup`. Their entities and groups remain."""
-    for kind, index, delete_alias in (
-        ("entity", f"{keys.ALIAS_NAME}{accessor}/", _delete_entity_alias),
+
+async def delete_aliases(
+    view: StorageView, accessor: str, backup: StorageView, now: int, *, is_obsolete: AliasFilter | None = None
+) -> None:
+    """Move a mount's aliases from the view `identity/` to `backup`, or drop obsolete ones. Their owners remain."""
+    kinds: tuple[tuple[str, str, Callable[[Transaction, str, str, int], Alias | None]], ...] = (
+        ("entity", f"{keys.ALIAS_NAME}{accessor}/", partial(_delete_entity_alias, is_obsolete=is_obsolete)),
         ("group", f"{keys.GROUP_ALIAS_NAME}{accessor}/", _delete_group_alias),
-    ):
+    )
+    for kind, index, delete_alias in kinds:
         has_more = True
         while has_more:
             with view.transaction() as tx:
@@ -45,11 +52,14 @@ async def delete_aliases(view: StorageView, accessor: str, backup: StorageView, 
             await tx.commit()
 
 
-def _delete_entity_alias(tx: Transaction, entity_id: str, alias_id: str, now: int) -> Alias | None:
+def _delete_entity_alias(
+    tx: Transaction, entity_id: str, alias_id: str, now: int, *, is_obsolete: AliasFilter | None
+) -> Alias | None:
     if (entity := entities.get(tx, entity_id)) is None:
         return None
     entities.remove_alias(tx, entity, alias_id, now)
-    return next((alias for alias in entity.aliases if alias.id == alias_id), None)
+    alias = next((alias for alias in entity.aliases if alias.id == alias_id), None)
+    return None if alias is None or (is_obsolete is not None and is_obsolete(tx, entity, alias)) else alias
 
 
 def _delete_group_alias(tx: Transaction, group_id: str, _alias_id: str, now: int) -> Alias | None:

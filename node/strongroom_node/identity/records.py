@@ -26,6 +26,8 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_carried: bool = False
     """Whether a takeover carried the name. It then matches in any case, as it did in Vault, which does not record the
     case that the auth method reports."""
+    removal_time: int = 0
+    """When the alias of a deleted user is removed, in Unix microseconds; 0 for any other alias."""
 
     def has_spelling(self, name: str) -> bool:
         """Return whether a name that equals the alias's, ignoring case, also has the expected case."""

@@ -342,9 +342,10 @@ class IdentityStore:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(updated_alias, updated=now), now)
 
-    async def delete_mount_aliases(self, mount: Mount) -> None:
+    async def delete_mount_aliases(self, mount: Mount, *, is_obsolete: mount_aliases.AliasFilter | None = None) -> None:
         """Delete the aliases of a mount that is being disabled. Their entities and groups remain."""
-        await mount_aliases.delete_aliases(self.view, mount.accessor, self._get_alias_backup(mount), self.now())
+        backup = self._get_alias_backup(mount)
+        await mount_aliases.delete_aliases(self.view, mount.accessor, backup, self.now(), is_obsolete=is_obsolete)
 
     async def restore_mount_aliases(self, mount: Mount) -> None:
         """Undo `delete_mount_aliases`, before the mount serves logins again."""

@@ -28,6 +28,7 @@ COMMON_CASES = frozenset(
         *("deleted role returns", "deleted CA returns", "lost key returns", "erased mount returns"),
         *("deleted user stays deleted", "secret is back", "returns from the trash", "renamed", "undo"),
         *("newer snapshot after an older one", "preview", "lockout is rejected"),
+        "replaced user keeps its entity",
     }
 )
 """What the gate's histories must contain. If one becomes too rare, raise the weights of its operations."""

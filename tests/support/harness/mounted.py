@@ -150,6 +150,9 @@ class System:
         selector = TokenSelector(self._mount.path, token_field)
         self.tombstones.put(tx, selector, name, self.now(), keeps_leases=kind is RecordKind.ROLE)
 
+    def claim_alias(self, tx: Transaction, name: str) -> str:
+        return ""
+
     def _count_password_attempt(self, username: str, address: str) -> nullcontext[None]:
         return nullcontext()
 

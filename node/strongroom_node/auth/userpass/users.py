@@ -39,8 +39,7 @@ async def write(engine: UserpassEngine, request: Request) -> Response | None:
         user = user or User(password_hash=b"")
         return _apply_token_params(user if new_hash is None else _with_new_hash(user, new_hash), request)
 
-    await USERS.update_from_request(engine, request, update_user)
-    return None
+    return await USERS.write_user(engine, request, update_user)
 
 
 async def write_password(engine: UserpassEngine, request: Request) -> Response | None:

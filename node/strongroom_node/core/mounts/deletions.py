@@ -9,10 +9,11 @@ from typing import Final
 import structlog
 
 from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.core.mounts.user_aliases import RETENTION_SECONDS, UserAliases
 from strongroom_node.expiration.ended_tokens import remove_tokens
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
-from strongroom_node.identity import entities, scim
+from strongroom_node.identity import entities
 from strongroom_node.identity.imported_lockouts import ImportedLockouts
 from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.records import Entity
@@ -30,6 +31,8 @@ from strongroom_node.tokens.tombstones import ENTITY_FIELD, PREFIX, TokenSelecto
 from strongroom_storage.transaction import Transaction
 
 TASK_KIND: Final = "remove-tokens"
+"""A task is named after its auth mount, or has a prefix below. Version 0.10 would fail at a further kind of task."""
+_ALIAS_TASK_PREFIX: Final = "sys/alias/"
 
 _PERSONAL_MOUNT_TYPES: Final = frozenset({"github", "ldap", "oidc", "okta", "radius", "userpass"})
 """The auth methods whose entities are people. A mount of the type `jwt` usually serves jobs and applications."""
@@ -56,20 +59,19 @@ class DeletionService:
         self._tasks = tasks
         self._lockout = lockout
         self._imported_lockouts = imported_lockouts
+        self.user_aliases = UserAliases(identity, mounts)
 
     def end_record_access(self, tx: Transaction, mount: Mount, kind: RecordKind, token_field: str, name: str) -> None:
         """End the access of a user or role, in the transaction that deletes it."""
         self._put_tombstone(tx, TokenSelector(mount.path, token_field), name, keeps_leases=kind is RecordKind.ROLE)
         if kind is RecordKind.ROLE:
             return
-        identity_tx = tx.for_view(self._identity.view)
-        entity = entities.get_by_alias(identity_tx, mount.accessor, name)
         if kind is RecordKind.LOCAL_USER:
             self._lockout.unlock(mount.accessor, name)
             self._imported_lockouts.delete_in_transaction(tx, self._tokens.namespace.id, mount.accessor, name)
-            if entity is not None:
-                self._remove_alias(identity_tx, mount, entity)
-        elif entity is not None:
+            if (alias := self.user_aliases.retain(tx, mount, name)) is not None:
+                self._schedule(tx, _ALIAS_TASK_PREFIX + alias.id, self._tokens.now() + RETENTION_SECONDS)
+        elif (entity := entities.get_by_alias(tx.for_view(self._identity.view), mount.accessor, name)) is not None:
             self._revoke_logins(tx, mount, entity)  # the person may have logged in under another spelling
 
     def end_entity_access(self, tx: Transaction, entity: Entity) -> None:
@@ -91,26 +93,20 @@ class DeletionService:
 
     def schedule_removal(self, tx: Transaction, mount_path: str) -> None:
         """Schedule the task for a mount's tombstones. It belongs to `sys/`, so that it outlasts the mount."""
-        key = build_task_key(self._mounts.all()["sys/"].accessor, TASK_KIND, mount_path.removesuffix("/"))
-        self._tasks.put(tx, key, Task(at=self._tokens.now(), system=TASK_KIND))
+        self._schedule(tx, mount_path.removesuffix("/"), self._tokens.now())
 
-    def _remove_alias(self, tx: Transaction, mount: Mount, entity: Entity) -> None:
-        client = scim.get_owner(tx, "user", entity.id)
-        if client is not None and client.alias_mount_accessor == mount.accessor:
-            return  # the provider decides to whom the name belongs
-        if entity.disabled or self._has_own_mfa_enforcement(entity):
-            return  # a script may create the same person again, whose new entity would escape that restriction
-        if (alias := entity.get_alias(mount.accessor)) is not None:
-            entities.remove_alias(tx, entity, alias.id, self._identity.now())
+    def _schedule(self, tx: Transaction, task_name: str, due_time: float) -> None:
+        self._tasks.put(tx, self._build_task_key(task_name), Task(at=due_time, system=TASK_KIND))
 
-    def _has_own_mfa_enforcement(self, entity: Entity) -> bool:
-        """Return whether a login enforcement names an entity, or one of its groups."""
-        direct_ids, inherited_ids = self._identity.list_group_ids(entity.id)
-        identity_ids = {entity.id, *entity.merged_ids, *direct_ids, *inherited_ids}
-        return any(
-            not identity_ids.isdisjoint((*enforcement.identity_entity_ids, *enforcement.identity_group_ids))
-            for enforcement in self._identity.mfa.iter_enforcements()
-        )
+    def _build_task_key(self, task_name: str) -> str:
+        return build_task_key(self._mounts.all()["sys/"].accessor, TASK_KIND, task_name)
+
+    async def run_task(self, task_name: str) -> float | None:
+        """Run a task of `TASK_KIND`, and return its next due time, or None."""
+        if task_name.startswith(_ALIAS_TASK_PREFIX):
+            await self.user_aliases.remove_expired(task_name.removeprefix(_ALIAS_TASK_PREFIX))
+            return None
+        return await self.remove_invalidated_tokens(task_name)
 
     async def remove_invalidated_tokens(self, task_name: str) -> float | None:
         """Remove the tokens of a mount's tombstones in one scan, then the tombstones. It may be interrupted.

@@ -175,6 +175,10 @@ class MountSystemView:
         """End the tokens of a user or role, in the transaction that deletes it."""
         self._services.deletions.end_record_access(tx, self._mount, kind, token_field, name)
 
+    def claim_alias(self, tx: Transaction, name: str) -> str:
+        """Return the name of the entity that a new user takes over from a just deleted one, or an empty string."""
+        return self._services.deletions.user_aliases.claim(tx, self._mount, name)
+
     @contextmanager
     def _count_password_attempt(self, username: str, address: str) -> Iterator[None]:
         lockout = self._services.lockout

@@ -60,7 +60,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
                 raise BadRequest("invalid alias ID")
             alias = entities.build_alias(target.id, accessor, mount.type, name, now)
             alias = msgspec.structs.replace(alias, local=mount.local, custom_metadata={})
-        changes: dict[str, Any] = {"owner": target.id, "updated": now}
+        changes: dict[str, Any] = {"owner": target.id, "updated": now, "removal_time": 0}
         if name and name != alias.name:
             changes.update(name=name, exact_case_name="", is_carried=False)  # the rules of the old name's case end
         if mount is not None:

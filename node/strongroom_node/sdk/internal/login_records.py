@@ -3,7 +3,8 @@
 from enum import Enum, auto
 from typing import Any, Final, Protocol
 
-from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.errors import UnsupportedPath
+from strongroom_node.sdk.records import RecordBuilder, Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
@@ -20,7 +21,7 @@ class RecordKind(Enum):
     MAPPED_USER = auto()
     """A person in an external directory. The leases are revoked. The alias stays, because the person can log in."""
     LOCAL_USER = auto()
-    """A person who exists only in this record. The leases are revoked, and the alias and the lockout are removed."""
+    """A person who exists only in this record. The leases are revoked, the lockout ends, and the alias expires."""
 
 
 class AccessEnder(Protocol):
@@ -28,6 +29,9 @@ class AccessEnder(Protocol):
 
     def end_access(self, tx: Transaction, kind: RecordKind, token_field: str, name: str) -> None:
         """End the tokens of a user or role, in the transaction that deletes it."""
+
+    def claim_alias(self, tx: Transaction, name: str) -> str:
+        """Return the name of the entity that a new user takes over from a just deleted one, or an empty string."""
 
 
 class LoginRecords[T](Records[T]):
@@ -42,6 +46,31 @@ class LoginRecords[T](Records[T]):
         super().__init__(prefix, record_type, **options)
         self._kind = kind
         self._token_field = token_field
+
+    def has_local_user(self, tx: Transaction, name: str) -> bool:
+        """Return whether a local user has the name of an alias."""
+        try:
+            return self._kind is RecordKind.LOCAL_USER and self.get(tx, self._key(name.lower())) is not None
+        except UnsupportedPath:
+            return False
+
+    async def write_user(self, engine: Any, request: Request, build_record: RecordBuilder[T]) -> Response | None:
+        """Create or update a local user. The response names the entity that it takes over from a deleted user."""
+        system: AccessEnder = engine.system
+        key = self.key(request)
+        with self._view(engine).transaction() as tx:
+            before = self.get(tx, key)
+            after = build_record(before, request)
+            entity_name = system.claim_alias(tx, self.decode_name(key)) if before is None else ""
+            self.put(tx, key, before, after)
+        await tx.commit()
+        if not entity_name:
+            return None
+        warning = (
+            f'The user replaces a deleted one, and keeps its entity "{entity_name}" with all policies and groups. '
+            "If this is another person, delete that entity's alias."
+        )
+        return Response(warnings=[warning])
 
     async def delete(self, engine: Any, request: Request) -> Response | None:
         """Delete the record that a request names, and end its tokens in the same transaction."""

@@ -10,6 +10,7 @@ from support.samples.people import People
 from strongroom_node.auth.approle import secret_id_store
 from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts import deletions
+from strongroom_node.core.mounts.system_view import MountSystemView
 from strongroom_node.core.token_support import CoreTokenSupport
 from strongroom_node.identity.imported_lockouts import ImportedLockout
 from strongroom_node.sdk.errors import BadRequest, InvalidToken, PermissionDenied
@@ -17,6 +18,7 @@ from strongroom_node.sdk.errors import BadRequest, InvalidToken, PermissionDenie
 RECORDS = {"role": "auth/approle/role/", "user": "auth/userpass/users/", "token role": "auth/token/roles/"}
 ROLES = ("role", "token role")
 LEASE_SECONDS = 600
+ALIAS_RETENTION_SECONDS = 600
 PASSWORD = "correct-horse"
 
 
@@ -377,6 +379,7 @@ async def test_namesake_of_a_deleted_user_gets_neither_its_entity_nor_its_lockou
     with pytest.raises(PermissionDenied):
         await logins.authenticate("user")
     await logins.delete("user", "A")
+    logins.node.time += ALIAS_RETENTION_SECONDS
     await logins.create("user")
     second = await logins.authenticate("user")
     assert (second.entity_id != first.entity_id, second.identity_policies or []) == (True, [])
@@ -384,10 +387,70 @@ async def test_namesake_of_a_deleted_user_gets_neither_its_entity_nor_its_lockou
     assert list_keys(logins.node, "core/takeover/lockouts") == ["salt"]
 
 
+async def delete_user_with_entity(logins):
+    """Delete the user `a` after a login, and return the path of its entity."""
+    await logins.create("user")
+    path = f"{logins.prefix}identity/entity/id/{(await logins.authenticate('user')).entity_id}"
+    await logins.write(path, name="alice", policies=["no-payroll"])
+    await logins.delete("user")
+    return path
+
+
+async def count_aliases(logins, entity_path):
+    return len((await logins.node.request("read", entity_path)).data["aliases"])
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+async def test_replaced_user_keeps_its_entity_and_the_response_names_it(logins, prefix):
+    logins.prefix = prefix
+    await delete_user_with_entity(logins)
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS - 1)
+    (warning,) = (await logins.write(prefix + RECORDS["user"] + "A", password=PASSWORD)).warnings
+    assert 'entity "alice"' in warning
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
+    assert list((await logins.authenticate("user")).identity_policies) == ["no-payroll"]
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+async def test_alias_is_removed_ten_minutes_after_the_last_deletion(logins, prefix):
+    logins.prefix = prefix
+    path = await delete_user_with_entity(logins)
+    await logins.run_due_work(300)
+    await logins.create("user")
+    await logins.delete("user")
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS - 1)
+    assert await count_aliases(logins, path) == 1
+    await logins.run_due_work(1)
+    assert await count_aliases(logins, path) == 0
+
+
+@pytest.mark.parametrize("change", ["entity is disabled", "alias is written", "older node creates the user"])
+async def test_alias_of_a_deleted_user_stays_if_it_is_needed_again(logins, monkeypatch, change):
+    path = await delete_user_with_entity(logins)
+    if change == "entity is disabled":
+        await logins.write(path, disabled=True)
+    elif change == "alias is written":
+        (alias,) = (await logins.node.request("read", path)).data["aliases"]
+        await logins.write(f"identity/entity-alias/id/{alias['id']}", name="b")
+    else:
+        monkeypatch.setattr(MountSystemView, "claim_alias", lambda *_: "")
+        await logins.create("user")
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
+    assert await count_aliases(logins, path) == 1
+
+
+async def test_auth_method_returns_from_the_trash_without_the_alias_of_a_deleted_user(logins):
+    path = await delete_user_with_entity(logins)
+    await logins.node.request("delete", "sys/auth/userpass")
+    await logins.write("sys/trash/auth/userpass")
+    assert await count_aliases(logins, path) == 0
+
+
 async def test_user_who_is_created_again_stays_disabled(logins):
     await logins.create("user")
     await logins.write(f"identity/entity/id/{(await logins.authenticate('user')).entity_id}", disabled=True)
     await logins.delete("user")
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
     await logins.create("user")
     with pytest.raises(PermissionDenied):
         await logins.authenticate("user")
@@ -408,6 +471,7 @@ async def test_user_who_is_created_again_still_needs_the_second_factor_of_their_
     targets = {"identity_entity_ids": [entity_id]} if target == "entity" else {"identity_group_ids": [ids[target]]}
     await logins.write("identity/mfa/login-enforcement/totp", mfa_method_ids=[method_id], **targets)
     await logins.delete("user")
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
     await logins.create("user")
     auth = await logins.authenticate("user")
     assert bool(auth.client_token) == (target == "other group")
@@ -424,6 +488,7 @@ async def test_deleting_a_user_keeps_an_alias_that_a_scim_client_manages(logins)
     await logins.create("user")
     first = await logins.authenticate("user")
     await logins.delete("user")
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
     await logins.create("user")
     second = await logins.authenticate("user")
     assert second.entity_id == first.entity_id

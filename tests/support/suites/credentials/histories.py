@@ -153,6 +153,7 @@ def _replay(world: World, steps: list[Step]) -> Iterator[tuple[int, str, dict[st
 async def _run_step(world: World, operation: Operation, arguments: dict[str, Any]) -> None:
     world.cluster.clock.advance(1)
     try:
+        await world.remove_due_aliases()
         await operation.run(world, **arguments)
         await world.compare(is_complete=operation.probes_all)
     except RequestError as error:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 UNDO_WINDOW_DAYS = 1
+ALIAS_RETENTION_SECONDS = 600
 CONTAINERS = frozenset({"namespace", "userpass", "approle", "database", "pki", "transit", "kv"})
 SESSIONS = frozenset({"token", "batch token", "lease"})
 """The kinds that never return."""
@@ -36,6 +37,7 @@ class Item:
     needs: Item | None = None  # it works only while that item does
     ends_with: frozenset[Item] = frozenset()  # it ends for good if one of these ends or goes to the trash
     expiry_day: float = math.inf  # of its TTL, or of its time in the trash
+    removal_time: float = math.inf  # of a deleted user's alias, by the cluster's clock
 
     @property
     def path(self) -> str:
@@ -93,6 +95,16 @@ class Model:
     def move_to_trash(self, item: Item) -> None:
         item.state, item.expiry_day = "trashed", self.day + UNDO_WINDOW_DAYS
         self.end_sessions(item)
+        self.remove_aliases(*(alias for alias in self.list_retained_aliases() if alias.parent is item))
+
+    def list_retained_aliases(self) -> list[Item]:
+        return [item for item in self.items if item.state == "live" and item.removal_time < math.inf]
+
+    def remove_aliases(self, *aliases: Item) -> None:
+        """End the aliases of deleted users. That of a disabled entity stays."""
+        for alias in aliases:
+            alias.removal_time = math.inf
+            self.end(None if alias.needs.is_suspended else alias)
 
     def undo(self, item: Item) -> None:
         item.state, item.expiry_day = "live", math.inf

@@ -49,6 +49,8 @@ class World:
         self.lease_ids: dict[Item, str] = {}
         self.unpredictable: set[Item] = set()
         """The items about which the manual promises nothing any more."""
+        self.scheduled_aliases: set[Item] = set()
+        """The aliases of deleted users that have existed ever since the deletion."""
         self._observations: dict[Claim, bool] = {}
 
     async def write(self, path: str, /, **fields):
@@ -81,6 +83,14 @@ class World:
             entity = self.add("entity", mount.parent, f"identity/entity/name/{name}", auth.entity_id)
             self.add("alias", mount, user.name, needs=entity, ends_with=frozenset({entity}))
         return auth.client_token, entity
+
+    async def remove_due_aliases(self) -> None:
+        """Let the aliases of deleted users expire. One that has returned may stay until its name is used again."""
+        self.scheduled_aliases = {alias for alias in self.scheduled_aliases if alias.exists}
+        self.unpredictable |= {x.needs for x in self.model.list_retained_aliases() if x not in self.scheduled_aliases}
+        while due := [x for x in self.model.list_retained_aliases() if x.removal_time <= self.cluster.clock()]:
+            await self.cluster.run_background_work()
+            self.model.remove_aliases(*due)
 
     async def read_names(self, namespace_path: str = "") -> dict[str, str]:
         """Return the names of all mounts by their accessors, and of all namespaces by their IDs."""

@@ -16,7 +16,7 @@ from strongroom_node.sdk.token_fields import sanitize_policies
 Layout(
     Alias,
     custom="id owner name mount_accessor mount_type metadata custom_metadata created updated local merged_from "
-    "exact_case_name is_carried",
+    "exact_case_name is_carried removal_time",
 )
 
 _TYPE_URL_PREFIX: Final = "type.googleapis.com/identity."

@@ -1,6 +1,8 @@
 """Create, use and delete users, entities, roles and secret IDs."""
 
-from support.suites.credentials.model import Item
+import math
+
+from support.suites.credentials.model import ALIAS_RETENTION_SECONDS, Item
 from support.suites.credentials.operations.mounts import move_to_trash
 from support.suites.credentials.operations.registry import LONG_TTL_DAYS, TTL_DAYS, is_free, operation, select
 from support.suites.credentials.world import World, probe_secret_id
@@ -16,6 +18,9 @@ from support.suites.credentials.world import World, probe_secret_id
     when=lambda world, mount, name: is_free(world, mount, f"users/{name}"),
 )
 async def create_user(world, mount, name):
+    if alias := world.model.find(mount, "alias", f"users/{name}"):
+        world.model.cases["replaced user keeps its entity"] += alias.removal_time < math.inf
+        alias.removal_time = math.inf
     await change_password(world, world.add("user", mount, f"users/{name}"))
 
 
@@ -36,8 +41,19 @@ async def log_in_with_password(world, password):
 @operation("userpass", 3, user=select("user"))
 async def delete_user(world, user):
     await world.delete(user.path)
-    alias = world.model.find(user.parent, "alias", user.name)
-    world.model.end(user, alias if alias and alias.works else None)  # the alias of a disabled entity stays
+    world.model.end(user)
+    if (alias := world.model.find(user.parent, "alias", user.name)) and alias.works:  # a disabled entity's stays
+        alias.removal_time = world.cluster.clock() + ALIAS_RETENTION_SECONDS
+        world.scheduled_aliases.add(alias)
+
+
+@operation("userpass", 1.5, user=select("user"), seconds=(0, ALIAS_RETENTION_SECONDS))
+async def replace_user(world, user, seconds):
+    """Create a deleted user again: at once, as Terraform does, or later, for another person."""
+    await delete_user(world, user)
+    world.cluster.clock.advance(seconds)
+    await world.remove_due_aliases()
+    await create_user(world, user.parent, user.name.removeprefix("users/"))
 
 
 @operation("userpass", 1, mount=select("userpass"))
