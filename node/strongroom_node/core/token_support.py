@@ -24,6 +24,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_node.tokens.engine import ENGINE
 from strongroom_node.tokens.mount import TokenEngine
+from strongroom_node.tokens.policies import require_still_granted, sanitize_policies
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 
@@ -123,8 +124,11 @@ class CoreTokenSupport:
         if login is None:
             return None
         params = login.token
-        if not params.max_ttl and (route.mount.is_external or route.mount.type not in auth_registry.BUILTIN):
-            # A plugin may omit the limit at a renewal, which must not lift it.
+        if not route.mount.is_external and route.mount.type in auth_registry.BUILTIN:
+            granted = sanitize_policies(params.policies, add_default=False)
+            require_still_granted(entry.policies, is_granted=lambda name: name in granted)
+        elif not params.max_ttl:
+            # A plugin may omit the policies and the limit at a renewal, which must not lift it.
             params = msgspec.structs.replace(params, max_ttl=entry.max_ttl)
         if entry.entity_id and login.groups is not None:
             # A renewal past a lowered maximum TTL must be rejected before it changes a membership.

@@ -42,6 +42,8 @@ def detach_lease(tokens: TokenStore, root: TokenEntry, owner: TokenEntry, lease:
     token_keys = {
         key for holder in holders for key in (holder.key, tokens.compute_accessor_key(holder.accessor)) if key
     }
+    if is_in_same_namespace:
+        token_keys.update(tokens.tombstones.list_key_hashes(root))
     return replace(
         lease,
         token="",

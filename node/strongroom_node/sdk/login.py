@@ -10,7 +10,10 @@ from strongroom_node.sdk.token_fields import TokenParams
 
 
 class Renewal(msgspec.Struct, frozen=True, kw_only=True):
-    """What a fresh login would grant the holder of a token that is being renewed. Only the TTLs of `token` apply."""
+    """What a fresh login would grant the holder of a token that is being renewed. Only the TTLs of `token` apply.
+
+    A built-in method's renewal is rejected if `token` lacks one of the renewed token's policies.
+    """
 
     groups: list[str] | None = None
     """The caller's groups, as the auth method names them.

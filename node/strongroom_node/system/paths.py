@@ -154,7 +154,7 @@ async def _run_periodic_work(engine: SystemEngine) -> float:
 
 
 async def _remove_invalidated_tokens(engine: SystemEngine, name: str) -> float | None:
-    return await engine.components.deletions.run_task(name)
+    return await engine.components.deletions.run_task(name, engine.components.leases)
 
 
 def declare_system_type(runtime: NamespaceRuntime, core: Core | None, shared: SharedSystemState) -> EngineType:

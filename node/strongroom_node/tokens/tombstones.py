@@ -61,7 +61,7 @@ class TombstoneSummary(msgspec.Struct, frozen=True):
 _NO_TOMBSTONES: Final = TombstoneSummary()
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_summary: Final = msgspec.msgpack.Decoder(TombstoneSummary).decode
-_decode_tombstone: Final = msgspec.msgpack.Decoder(Tombstone).decode
+decode_tombstone: Final = msgspec.msgpack.Decoder(Tombstone).decode
 
 
 class TombstoneStore:
@@ -100,14 +100,28 @@ class TombstoneStore:
         ids = [tombstone.id for tombstone in _iter_covering(tx.for_view(self.view), draft)]
         return {**draft.internal, _EXEMPTIONS_KEY: ids} if ids else draft.internal
 
+    def list_key_hashes(self, entry: TokenEntry) -> list[str]:
+        """Return `hash_key` of the tombstones that deleting the user or entity of an invalidated token would store."""
+        return [
+            hash_key(_build_key(TokenSelector(selector.mount_path, field), name))
+            for selector in self.get_summary().selectors
+            if entry.path.startswith(selector.mount_path)
+            for field in (selector.field, ENTITY_FIELD)
+            if (name := _read_name(entry, field))
+        ]
+
     def get_summary(self, tx: Transaction | None = None) -> TombstoneSummary:
         """Return the namespace's summary from the applied state, or as `tx` sees it."""
         return read_summary(self.view if tx is None else tx.for_view(self.view))
 
     def put(self, tx: Transaction, selector: TokenSelector, name: str, now: float, *, keeps_leases: bool) -> None:
         """Invalidate the existing tokens that have a name. The caller must schedule their removal."""
+        scope_tx = tx.for_view(self.view)
+        key = _build_key(selector, name)
+        replaced = scope_tx.get_cached(key, decode_tombstone)  # its tokens may still have leases to revoke
+        keeps_leases = keeps_leases and (replaced is None or replaced.keeps_leases)
         tombstone = Tombstone(random_base62(_ID_CHARACTERS), now, keeps_leases)
-        tx.for_view(self.view).put(_build_key(selector, name), _encode(tombstone))
+        scope_tx.put(key, _encode(tombstone))
         self.add_selector(tx, selector, tombstone.id)
 
     def add_selector(self, tx: Transaction, selector: TokenSelector, latest_id: str) -> None:
@@ -154,10 +168,15 @@ def read_summary(reader: StorageView | Transaction) -> TombstoneSummary:
     return reader.get_cached(_SUMMARY_KEY, _decode_summary) or _NO_TOMBSTONES
 
 
+def hash_key(key: str) -> str:
+    """Return the name under which detached leases are indexed for the tombstone with a storage key."""
+    return sha256(key.encode()).hexdigest()
+
+
 def _iter_covering(reader: StorageView | Transaction, entry: TokenEntry) -> Iterator[Tombstone]:
     for selector in read_summary(reader).selectors:
         if entry.path.startswith(selector.mount_path) and (name := _read_name(entry, selector.field)):
-            tombstone = reader.get_cached(_build_key(selector, name), _decode_tombstone)
+            tombstone = reader.get_cached(_build_key(selector, name), decode_tombstone)
             if tombstone is not None:
                 yield tombstone
 

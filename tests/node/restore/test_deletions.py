@@ -21,9 +21,9 @@ def may_remove(monkeypatch):
     event = asyncio.Event()
     remove = DeletionService.remove_invalidated_tokens
 
-    async def remove_when_allowed(service, name):
+    async def remove_when_allowed(*arguments):
         await event.wait()
-        return await remove(service, name)
+        return await remove(*arguments)
 
     monkeypatch.setattr(DeletionService, "remove_invalidated_tokens", remove_when_allowed)
     return event

@@ -44,7 +44,14 @@ _POLICY_MAP: Final[dict[str, Any]] = {"field": "key", "key": validate_key, "enco
 
 CONFIG: Final = Records("config", Config)
 TEAMS: Final = Records("team/", str, **_POLICY_MAP)
-USERS: Final = LoginRecords("user/", str, kind=RecordKind.MAPPED_USER, token_field="username", **_POLICY_MAP)
+USERS: Final = LoginRecords(
+    "user/",
+    str,
+    kind=RecordKind.MAPPED_USER,
+    token_field="username",
+    get_policies=lambda text: text.split(","),
+    **_POLICY_MAP,
+)
 
 
 class GitHubEngine(WebEngine):

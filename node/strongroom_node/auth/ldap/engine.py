@@ -42,7 +42,13 @@ class PolicyMapping(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
 # `key` encodes a name as a storage key segment, and `name_of` decodes it.
 USERS: Final = LoginRecords(
-    "user/", PolicyMapping, key=encode_key_segment, name_of=unquote, kind=RecordKind.MAPPED_USER, token_field="username"
+    "user/",
+    PolicyMapping,
+    key=encode_key_segment,
+    name_of=unquote,
+    kind=RecordKind.MAPPED_USER,
+    token_field="username",
+    get_policies=lambda user: user.policies,
 )
 GROUPS: Final = Records("group/", PolicyMapping, key=encode_key_segment, name_of=unquote)
 _DEFAULT_CONFIG: Final = Config()

@@ -46,7 +46,13 @@ def build_group_key(name: str) -> str:
 
 CONFIG: Final = Records("config", Config)
 USERS: Final = LoginRecords(
-    "user/", User, key=encode_key_segment, name_of=unquote, kind=RecordKind.MAPPED_USER, token_field="username"
+    "user/",
+    User,
+    key=encode_key_segment,
+    name_of=unquote,
+    kind=RecordKind.MAPPED_USER,
+    token_field="username",
+    get_policies=lambda user: user.policies,
 )
 GROUPS: Final = Records("group/", tuple[str, ...], key=build_group_key, name_of=unquote)
 """Policies by group name."""

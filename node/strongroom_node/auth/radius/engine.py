@@ -50,7 +50,13 @@ def build_user_key(username: str) -> str:
 
 CONFIG: Final = Records("config", Config)
 USERS: Final = LoginRecords(
-    "user/", tuple[str, ...], key=build_user_key, name_of=unquote, kind=RecordKind.MAPPED_USER, token_field="username"
+    "user/",
+    tuple[str, ...],
+    key=build_user_key,
+    name_of=unquote,
+    kind=RecordKind.MAPPED_USER,
+    token_field="username",
+    get_policies=lambda policies: policies,
 )
 """Policies by username."""
 

@@ -39,7 +39,13 @@ def validate_username(name: str) -> str:
 
 
 USERS: Final = LoginRecords(
-    "user/", User, field="username", key=validate_username, kind=RecordKind.LOCAL_USER, token_field="username"
+    "user/",
+    User,
+    field="username",
+    key=validate_username,
+    kind=RecordKind.LOCAL_USER,
+    token_field="username",
+    get_policies=lambda user: user.token.policies,
 )
 
 

@@ -12,12 +12,14 @@ from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.mounts.user_aliases import RETENTION_SECONDS, UserAliases
 from strongroom_node.expiration.ended_tokens import remove_tokens
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
+from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
 from strongroom_node.identity import entities
 from strongroom_node.identity.imported_lockouts import ImportedLockouts
 from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.lease_index.index import build_detached_directory
 from strongroom_node.lease_index.keys import LEASE_ID_PREFIX
 from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.sdk.internal.login_records import RecordKind
@@ -27,7 +29,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.keys import TOKEN_ID_PREFIX
 from strongroom_node.tokens.record import decode_entry
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.tombstones import ENTITY_FIELD, PREFIX, TokenSelector
+from strongroom_node.tokens.tombstones import ENTITY_FIELD, PREFIX, TokenSelector, decode_tombstone, hash_key
 from strongroom_storage.transaction import Transaction
 
 TASK_KIND: Final = "remove-tokens"
@@ -62,17 +64,17 @@ class DeletionService:
         self.user_aliases = UserAliases(identity, mounts)
 
     def end_record_access(self, tx: Transaction, mount: Mount, kind: RecordKind, token_field: str, name: str) -> None:
-        """End the access of a user or role, in the transaction that deletes it."""
-        self._put_tombstone(tx, TokenSelector(mount.path, token_field), name, keeps_leases=kind is RecordKind.ROLE)
-        if kind is RecordKind.ROLE:
-            return
+        """End the access of a user or role, in the transaction that deletes or demotes it."""
+        self._put_tombstone(tx, TokenSelector(mount.path, token_field), name, keeps_leases=kind.keeps_leases)
         if kind is RecordKind.LOCAL_USER:
             self._lockout.unlock(mount.accessor, name)
             self._imported_lockouts.delete_in_transaction(tx, self._tokens.namespace.id, mount.accessor, name)
             if (alias := self.user_aliases.retain(tx, mount, name)) is not None:
                 self._schedule(tx, _ALIAS_TASK_PREFIX + alias.id, self._tokens.now() + RETENTION_SECONDS)
-        elif (entity := entities.get_by_alias(tx.for_view(self._identity.view), mount.accessor, name)) is not None:
-            self._revoke_logins(tx, mount, entity)  # the person may have logged in under another spelling
+        elif kind in {RecordKind.MAPPED_USER, RecordKind.DEMOTED_MAPPED_USER}:
+            entity = entities.get_by_alias(tx.for_view(self._identity.view), mount.accessor, name)
+            if entity is not None:  # the person may have logged in under another spelling
+                self._end_logins(tx, mount, entity, keeps_leases=kind.keeps_leases)
 
     def end_entity_access(self, tx: Transaction, entity: Entity) -> None:
         """Revoke the tokens and leases of a person's logins, in the transaction that deletes their entity.
@@ -81,11 +83,11 @@ class DeletionService:
         """
         for mount in self._mounts.all().values():
             if mount.is_auth and mount.type in _PERSONAL_MOUNT_TYPES:
-                self._revoke_logins(tx, mount, entity)
+                self._end_logins(tx, mount, entity, keeps_leases=False)
 
-    def _revoke_logins(self, tx: Transaction, mount: Mount, entity: Entity) -> None:
+    def _end_logins(self, tx: Transaction, mount: Mount, entity: Entity, *, keeps_leases: bool) -> None:
         for entity_id in (entity.id, *entity.merged_ids):
-            self._put_tombstone(tx, TokenSelector(mount.path, ENTITY_FIELD), entity_id, keeps_leases=False)
+            self._put_tombstone(tx, TokenSelector(mount.path, ENTITY_FIELD), entity_id, keeps_leases=keeps_leases)
 
     def _put_tombstone(self, tx: Transaction, selector: TokenSelector, name: str, *, keeps_leases: bool) -> None:
         self._tombstones.put(tx, selector, name, self._tokens.now(), keeps_leases=keeps_leases)
@@ -101,14 +103,14 @@ class DeletionService:
     def _build_task_key(self, task_name: str) -> str:
         return build_task_key(self._mounts.all()["sys/"].accessor, TASK_KIND, task_name)
 
-    async def run_task(self, task_name: str) -> float | None:
+    async def run_task(self, task_name: str, leases: LeaseStore) -> float | None:
         """Run a task of `TASK_KIND`, and return its next due time, or None."""
         if task_name.startswith(_ALIAS_TASK_PREFIX):
             await self.user_aliases.remove_expired(task_name.removeprefix(_ALIAS_TASK_PREFIX))
             return None
-        return await self.remove_invalidated_tokens(task_name)
+        return await self.remove_invalidated_tokens(task_name, leases)
 
-    async def remove_invalidated_tokens(self, task_name: str) -> float | None:
+    async def remove_invalidated_tokens(self, task_name: str, leases: LeaseStore) -> float | None:
         """Remove the tokens of a mount's tombstones in one scan, then the tombstones. It may be interrupted.
 
         Returns the current time if the mount has later tombstones, and otherwise None.
@@ -120,6 +122,9 @@ class DeletionService:
         ]
         await self._remove_mount_tokens(mount_path)
         for page in pages:
+            for key, packed in page.items():
+                if packed is not None and not decode_tombstone(packed).keeps_leases:  # a demotion may have left some
+                    await leases.expire_detached_leases(build_detached_directory(hash_key(PREFIX + mount_path + key)))
             with view.transaction() as tx:
                 for key, packed in page.items():
                     if tx.get(key) == packed:  # otherwise it is a later one, whose tokens the scan may have missed

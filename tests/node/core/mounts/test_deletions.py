@@ -1,8 +1,10 @@
 """Deleting a user, a role or an entity ends its tokens at once, and a task removes them."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
+from msgspec.structs import replace
 from support.harness.namespaces import list_keys
 from support.harness.node import running_node
 from support.samples.people import People
@@ -14,6 +16,7 @@ from strongroom_node.core.mounts.system_view import MountSystemView
 from strongroom_node.core.token_support import CoreTokenSupport
 from strongroom_node.identity.imported_lockouts import ImportedLockout
 from strongroom_node.sdk.errors import BadRequest, InvalidToken, PermissionDenied
+from strongroom_node.sdk.token import TokenEntry
 
 RECORDS = {"role": "auth/approle/role/", "user": "auth/userpass/users/", "token role": "auth/token/roles/"}
 ROLES = ("role", "token role")
@@ -80,9 +83,9 @@ async def logins():
         is_running = asyncio.Event()
         remove = deletions.DeletionService.remove_invalidated_tokens
 
-        async def remove_when_allowed(service, name):
+        async def remove_when_allowed(*arguments):
             await is_running.wait()
-            return await remove(service, name)
+            return await remove(*arguments)
 
         async def allow_due_work(seconds=0.0):
             is_running.set()
@@ -360,6 +363,90 @@ async def test_deleting_an_entity_after_its_alias_revokes_the_leases_of_a_person
     await logins.node.request("delete", f"identity/entity/id/{auth.entity_id}")
     await logins.run_due_work()
     assert (lease_id in logins.accounts.existing) == is_kept
+
+
+# --- a lost policy
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize("suffix", ["", "/policies"])
+async def test_user_who_loses_a_policy_loses_their_tokens_but_not_their_leases(logins, prefix, suffix):
+    logins.prefix = prefix
+    await logins.write(prefix + RECORDS["user"] + "a", password=PASSWORD, token_policies="all,admin")
+    token = (await logins.authenticate("user")).client_token
+    child = await logins.create_token(token, prefix + "auth/token/create")
+    lease_id = await logins.lease(child, prefix)
+    for policies in ("all,ADMIN,wiki,default", "all,admin,wiki"):
+        await logins.write(f"{prefix}{RECORDS['user']}a{suffix}", token_policies=policies)
+    assert await logins.list_valid(token, child) == [token, child]
+    await logins.write(f"{prefix}{RECORDS['user']}a{suffix}", token_policies="all,wiki")
+    later = (await logins.authenticate("user")).client_token
+    assert await logins.list_valid(token, child, later) == [later]
+    await logins.run_due_work()
+    assert (await logins.list_valid(token, child, later), logins.accounts.existing) == ([later], {lease_id})
+
+
+@pytest.mark.parametrize("deleted", ["user", "entity"])
+async def test_deleting_a_demoted_person_revokes_the_leases_that_the_demotion_has_left(logins, deleted):
+    leases, entity_ids = [], []
+    for name in ("a", "b"):
+        await logins.create("user", name)
+        auth = await logins.authenticate("user", name)
+        leases.append(await logins.lease(auth.client_token))
+        entity_ids.append(auth.entity_id)
+        await logins.write(RECORDS["user"] + name, token_policies="wiki")
+    await logins.run_due_work()
+    path = RECORDS["user"] + "a" if deleted == "user" else f"identity/entity/id/{entity_ids[0]}"
+    await logins.node.request("delete", path)
+    await logins.run_due_work()
+    assert logins.accounts.existing == {leases[1]}
+
+
+async def test_demoting_a_namesake_does_not_save_the_leases_of_a_deleted_user(logins):
+    await logins.lease(await logins.issue("user"))
+    await logins.delete("user")
+    await logins.create("user")
+    await logins.write(RECORDS["user"] + "a", token_policies="wiki")
+    await logins.run_due_work()
+    assert logins.accounts.existing == set()
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "field"),
+    [
+        ("ldap", "users/a", "policies"),
+        ("okta", "users/a", "policies"),
+        ("radius", "users/a", "policies"),
+        ("github", "map/users/a", "value"),
+    ],
+)
+async def test_mapped_user_who_loses_a_policy_loses_their_tokens(logins, method, path, field):
+    await logins.write(f"sys/auth/{method}", type=method)
+    await logins.write(f"auth/{method}/{path}", **{field: "all"})
+    components = logins.node.core.components
+    entity_id = await components.identity.ensure_entity(components.mounts.get(f"auth/{method}/"), "a", {}, None)
+    draft = TokenEntry(key="", policies=("all",), path=f"auth/{method}/login", creation_time=logins.node.time)
+    drafts = (replace(draft, meta={"username": "a"}), replace(draft, meta={"username": "a "}, entity_id=entity_id))
+    tokens = [(await components.tokens.create(each))[0] for each in drafts]
+    await logins.write(f"auth/{method}/{path}", **{field: "all,wiki"})
+    assert await logins.list_valid(*tokens) == tokens
+    await logins.write(f"auth/{method}/{path}", **{field: "wiki"})
+    assert await logins.list_valid(*tokens) == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "is_renewed"),
+    [
+        ("role", {"token_policies": "wiki"}, False),
+        ("role", {"token_policies": "ALL,wiki", "token_ttl": 60}, True),
+    ],
+)
+async def test_token_is_not_renewed_with_a_policy_that_its_role_has_lost(logins, kind, fields, is_renewed):
+    token = await logins.issue(kind, token_period=600)
+    await logins.write(RECORDS[kind] + "a", **fields)
+    with nullcontext() if is_renewed else pytest.raises(BadRequest, match='no longer grants the policy "all"'):
+        await logins.write("auth/token/renew-self", token)
+    assert await logins.list_valid(token) == [token]
 
 
 # --- a namesake

@@ -1,11 +1,23 @@
 """Create, use and delete users, entities, roles and secret IDs."""
 
 import math
+from contextlib import suppress
 
 from support.suites.credentials.model import ALIAS_RETENTION_SECONDS, Item
 from support.suites.credentials.operations.mounts import move_to_trash
 from support.suites.credentials.operations.registry import LONG_TTL_DAYS, TTL_DAYS, is_free, operation, select
-from support.suites.credentials.world import World, probe_secret_id
+from support.suites.credentials.world import LOST, REVIVED, World, probe_secret_id
+
+from strongroom_node.sdk.errors import BadRequest
+
+
+def end_tokens_keeping_leases(world: World, record: Item, *lease_owners: Item) -> None:
+    """End the tokens of a user or role. Their leases then end only with the auth method or `lease_owners`."""
+    for lease in select("lease", where=lambda item: item.exists and record in item.ends_with)(world):
+        lease.ends_with &= {record.parent, *lease_owners}
+        world.model.cases["lease is detached"] += 1
+    world.model.end(*(x for x in world.model.items if x.kind in {"token", "batch token"} and record in x.ends_with))
+
 
 # --- users and entities
 
@@ -36,6 +48,16 @@ async def log_in_with_password(world, password):
     token, entity = await world.log_in(password)
     user, mount = password.parent, password.parent.parent
     world.add("token", mount.parent, value=token, ends_with=frozenset({user, mount, entity}))
+
+
+@operation("userpass", 1.5, user=select("user"))
+async def demote_user(world, user):
+    """Add a policy, which ends nothing, and take the user's own away for a moment."""
+    await world.write(user.path, token_policies=["app", "extra"], token_ttl="32d")
+    await world.compare(is_complete=True)
+    for policy in ("extra", "app"):
+        await world.write(user.path, token_policies=[policy])
+    end_tokens_keeping_leases(world, user, user, *(item for item in world.model.items if item.kind == "entity"))
 
 
 @operation("userpass", 3, user=select("user"))
@@ -130,11 +152,26 @@ async def log_in_with_secret_id(world, secret_id):
     world.add("token", mount.parent, value=token, ends_with=frozenset({role, mount}))
 
 
+@operation(
+    "approle",
+    1.5,
+    token=select("token", where=lambda item: item.works and {x.kind for x in item.ends_with} == {"role", "approle"}),
+    policies=("extra", "app,extra"),
+)
+async def renew_with_changed_role(world, token, policies):
+    """Renew a login's token while its role has lost a policy, or has only gained one."""
+    role = next(item for item in token.ends_with if item.kind == "role")
+    await world.write(role.path, token_policies=policies)
+    response = None
+    with suppress(BadRequest):
+        response = await world.write(f"{token.path}auth/token/renew-self", token=token.value)
+    world.model.require(bool(response) == ("app" in policies), REVIVED if response else LOST, token)
+    await world.write(role.path, token_policies=["app"])
+
+
 @operation("approle", 3, role=select("role"))
 async def delete_role(world, role):
     """Delete a role. Its tokens end, but their leases are detached, and end only with the auth method."""
     await world.delete(role.path)
-    for lease in select("lease", where=lambda item: item.exists and role in item.ends_with)(world):
-        lease.ends_with = frozenset({role.parent})
-        world.model.cases["lease is detached"] += 1
+    end_tokens_keeping_leases(world, role)
     world.model.end(role)
