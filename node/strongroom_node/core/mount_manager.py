@@ -143,7 +143,7 @@ class MountManager:
         _log.info("mount moved", source=mount.path, target=target, migration_id=migration_id)
 
     async def _revoke_leases(self, mount: Mount) -> None:
-        """Revoke the leases of a tainted mount. Raises BadRequest if its external system fails."""
+        """Revoke the leases and tokens of a tainted mount. Raises BadRequest if its external system fails."""
         await self._announce_unmount(mount)
         try:
             await self._components.leases.revoke_prefix(mount.path)
@@ -155,6 +155,8 @@ class MountManager:
                 f'failed to revoke a lease of "{mount.path}", so the mount stays: {reason}. Retry once the cause is '
                 f'fixed, or first abandon the leases with "strongroom lease revoke -force -prefix {mount.path}"'
             ) from error
+        if mount.is_auth:
+            await self._components.deletions.end_batch_tokens(mount)
 
     async def _untaint_mount(self, tainted_mount: Mount, path: str) -> None:
         components = self._components

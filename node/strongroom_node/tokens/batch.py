@@ -7,7 +7,7 @@ decrypt and create these tokens.
 """
 
 import hmac
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from cryptography.exceptions import InvalidTag
@@ -45,6 +45,8 @@ class BatchClaims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     no_default_policy: bool = False
     creators: tuple[tuple[str, str], ...] = ()
     entity_generation: int = 0
+    internal: dict[str, Any] = {}
+    """What `batch_tombstones.py` needs: exemptions, and the name of a role that `meta` lacks."""
 
 
 _ENCODER = msgspec.msgpack.Encoder()
@@ -72,6 +74,7 @@ def encrypt_token(key: bytes, entry: TokenEntry, suffix: str = "") -> str:
         no_default_policy=entry.no_default_policy,
         creators=entry.creators,
         entity_generation=entry.entity_generation,
+        internal=entry.internal,
     )
     header = _VERSION + random_bytes(_SALT_BYTES) + random_bytes(_NONCE_BYTES)
     body = _derive_cipher(key, header).encrypt(header[-_NONCE_BYTES:], _ENCODER.encode(claims), _CONTEXT + header)
@@ -144,4 +147,5 @@ def _build_entry(claims: BatchClaims, token_key: str, namespace_id: str) -> Toke
         namespace=namespace_id,
         creators=claims.creators,
         entity_generation=claims.entity_generation,
+        internal=claims.internal,
     )

@@ -61,6 +61,8 @@ def draft_login_token(
             period=params.period,
             internal=login.internal,
         )
+    elif isinstance(role := login.internal.get("role"), str) and role != login.metadata.get("role"):
+        entry = msgspec.structs.replace(entry, internal={"role": role})  # by which a deletion finds the token
     return TokenDraft(entry, list(granted_ttl.warnings))
 
 

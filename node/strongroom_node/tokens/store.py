@@ -23,6 +23,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import batch, ids, vault_tokens
+from strongroom_node.tokens.batch_tombstones import BatchTombstoneStore
 from strongroom_node.tokens.keys import TOKEN_PREFIX
 from strongroom_node.tokens.policies import RESPONSE_WRAPPING_POLICY
 from strongroom_node.tokens.record import (
@@ -83,6 +84,7 @@ class TokenStore:
         self._entries = self._view.sub_view("id/")
         self._tree = TokenTree(scope, index, now, find_token_tree)
         self.tombstones = TombstoneStore(scope.view(""), self._token_namespace_id, {})
+        self.batch_tombstones = BatchTombstoneStore(scope.view(""))
         self._views_from_root: Sequence[StorageView] = (self._view,)
         """The `token/` views from the root namespace's down to this one."""
         self._salt = b""
@@ -240,7 +242,7 @@ class TokenStore:
             return None
         token_key = ids.hash_token(self._salt, token)
         entry = batch.decrypt_token(key, token, token_key, self._token_namespace_id) or self._get_retained(token_key)
-        if entry is None or not is_alive(entry, self.now()):
+        if entry is None or not is_alive(entry, self.now()) or self.batch_tombstones.is_invalidated(entry):
             return None
         if entry.parent and self._lookup_parent(entry.parent) is None:
             return None
@@ -279,6 +281,8 @@ class TokenStore:
         if claims is None or not claims.is_acceptable:  # it has unsupported restrictions or unassignable policies
             return None
         entry = replace(claims.entry, key=self.compute_key(token))
+        if self.batch_tombstones.is_invalidated(entry):
+            return None
         if not claims.parent_token:
             return entry
         for view in self._views_from_root:  # the parent may be from an ancestor namespace with its own salt
@@ -330,7 +334,9 @@ class TokenStore:
     ) -> tuple[str, TokenEntry]:
         """Create a service or batch token. See `create_in_transaction`."""
         if draft.type == "batch":
-            return self._create_batch(draft)
+            if guard is not None:
+                guard.check()
+            return self._create_batch(replace(draft, internal=self.batch_tombstones.add_exemptions(draft)))
         with self._view.transaction() as tx:
             if guard is not None:
                 guard.check(tx)

@@ -31,7 +31,7 @@ ENTITY_FIELD: Final = "entity ID"
 
 PREFIX: Final = "lease/tombstone/"
 _SUMMARY_KEY: Final = "lease/tombstones"
-_EXEMPTIONS_KEY: Final = "tombstone_ids"
+EXEMPTIONS_KEY: Final = "tombstone_ids"
 """A key of `TokenEntry.internal`, because an older node would drop a new field when it renews the token."""
 _ID_CHARACTERS: Final = 16  # 95 bits, so that no two deletions share an ID
 
@@ -85,7 +85,7 @@ class TombstoneStore:
     def _iter_invalidating(self, entry: TokenEntry) -> Iterator[Tombstone]:
         for _ in range(ANCESTORS_MAX + 1):
             for tombstone in _iter_covering(self._views.get(entry.namespace, self.view), entry):
-                if tombstone.id not in _get_exemptions(entry):
+                if tombstone.id not in get_exemptions(entry):
                     yield tombstone
             if not entry.parent or (parent := self._find_stored_token(entry.parent)) is None:
                 return
@@ -98,7 +98,7 @@ class TombstoneStore:
     def add_exemptions(self, tx: Transaction, draft: TokenEntry) -> dict[str, object]:
         """Return a new token's internal data, with the IDs of the tombstones that precede it and would cover it."""
         ids = [tombstone.id for tombstone in _iter_covering(tx.for_view(self.view), draft)]
-        return {**draft.internal, _EXEMPTIONS_KEY: ids} if ids else draft.internal
+        return {**draft.internal, EXEMPTIONS_KEY: ids} if ids else draft.internal
 
     def list_key_hashes(self, entry: TokenEntry) -> list[str]:
         """Return `hash_key` of the tombstones that deleting the user or entity of an invalidated token would store."""
@@ -107,7 +107,7 @@ class TombstoneStore:
             for selector in self.get_summary().selectors
             if entry.path.startswith(selector.mount_path)
             for field in (selector.field, ENTITY_FIELD)
-            if (name := _read_name(entry, field))
+            if (name := read_name(entry, field))
         ]
 
     def get_summary(self, tx: Transaction | None = None) -> TombstoneSummary:
@@ -120,7 +120,7 @@ class TombstoneStore:
         key = _build_key(selector, name)
         replaced = scope_tx.get_cached(key, decode_tombstone)  # its tokens may still have leases to revoke
         keeps_leases = keeps_leases and (replaced is None or replaced.keeps_leases)
-        tombstone = Tombstone(random_base62(_ID_CHARACTERS), now, keeps_leases)
+        tombstone = Tombstone(generate_id(), now, keeps_leases)
         scope_tx.put(key, _encode(tombstone))
         self.add_selector(tx, selector, tombstone.id)
 
@@ -153,13 +153,13 @@ class DeletionGuard:
         self._record_indexes = record_indexes
         self._latest_id = tombstones.get_summary().latest_id
 
-    def check(self, tx: Transaction) -> None:
-        """Raise BadRequest if a record may have been deleted. Call this in the transaction that stores the token."""
+    def check(self, tx: Transaction | None = None) -> None:
+        """Raise BadRequest if a record may have been deleted. `tx` stores the token, unless it is a batch token."""
         if self._tombstones.get_summary(tx).latest_id == self._latest_id:
             return
         view = self._view
         for key, index in self._record_indexes.items():
-            if view.get_modify_index(key) != index or tx.for_view(view).get(key) != view.get(key):
+            if view.get_modify_index(key) != index or (tx is not None and tx.for_view(view).get(key) != view.get(key)):
                 raise BadRequest("the user or role was deleted or changed during the request: try again")
 
 
@@ -175,17 +175,24 @@ def hash_key(key: str) -> str:
 
 def _iter_covering(reader: StorageView | Transaction, entry: TokenEntry) -> Iterator[Tombstone]:
     for selector in read_summary(reader).selectors:
-        if entry.path.startswith(selector.mount_path) and (name := _read_name(entry, selector.field)):
+        if entry.path.startswith(selector.mount_path) and (name := read_name(entry, selector.field)):
             tombstone = reader.get_cached(_build_key(selector, name), decode_tombstone)
             if tombstone is not None:
                 yield tombstone
 
 
-def _get_exemptions(entry: TokenEntry) -> list[str]:
-    return cast("list[str]", entry.internal.get(_EXEMPTIONS_KEY, []))
+def generate_id() -> str:
+    """Generate a tombstone's ID."""
+    return random_base62(_ID_CHARACTERS)
 
 
-def _read_name(entry: TokenEntry, field: str) -> str:
+def get_exemptions(entry: TokenEntry) -> list[str]:
+    """Return the IDs of the tombstones that precede a token."""
+    return cast("list[str]", entry.internal.get(EXEMPTIONS_KEY, []))
+
+
+def read_name(entry: TokenEntry, field: str) -> str:
+    """Return the name that a token has in a selector's field, or an empty string."""
     if field == ENTITY_FIELD:
         return entry.entity_id
     if field == TOKEN_ROLE_FIELD:
@@ -194,6 +201,10 @@ def _read_name(entry: TokenEntry, field: str) -> str:
 
 
 def _build_key(selector: TokenSelector, name: str) -> str:
+    return PREFIX + build_relative_key(selector, name)
+
+
+def build_relative_key(selector: TokenSelector, name: str) -> str:
     """Build a tombstone's key. A token may have the name as its caller typed it; only token roles differ by case."""
     folded_name = name if selector.field == TOKEN_ROLE_FIELD else fold_case(name)
-    return PREFIX + selector.mount_path + sha256(f"{selector.field}/{folded_name}".encode(errors="replace")).hexdigest()
+    return selector.mount_path + sha256(f"{selector.field}/{folded_name}".encode(errors="replace")).hexdigest()

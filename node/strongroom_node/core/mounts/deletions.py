@@ -26,6 +26,7 @@ from strongroom_node.sdk.internal.login_records import RecordKind
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.batch_tombstones import MOUNT_FIELD
 from strongroom_node.tokens.keys import TOKEN_ID_PREFIX
 from strongroom_node.tokens.record import decode_entry
 from strongroom_node.tokens.store import TokenStore
@@ -35,6 +36,10 @@ from strongroom_storage.transaction import Transaction
 TASK_KIND: Final = "remove-tokens"
 """A task is named after its auth mount, or has a prefix below. Version 0.10 would fail at a further kind of task."""
 _ALIAS_TASK_PREFIX: Final = "sys/alias/"
+_BATCH_TASK_PREFIX: Final = "sys/batch/"
+
+_CLOCK_SKEW_SECONDS: Final = 600.0
+"""How much longer a batch token's tombstone stays, because a node whose clock is behind still accepts the token."""
 
 _PERSONAL_MOUNT_TYPES: Final = frozenset({"github", "ldap", "oidc", "okta", "radius", "userpass"})
 """The auth methods whose entities are people. A mount of the type `jwt` usually serves jobs and applications."""
@@ -66,6 +71,7 @@ class DeletionService:
     def end_record_access(self, tx: Transaction, mount: Mount, kind: RecordKind, token_field: str, name: str) -> None:
         """End the access of a user or role, in the transaction that deletes or demotes it."""
         self._put_tombstone(tx, TokenSelector(mount.path, token_field), name, keeps_leases=kind.keeps_leases)
+        self._put_batch_tombstone(tx, mount, token_field, name)
         if kind is RecordKind.LOCAL_USER:
             self._lockout.unlock(mount.accessor, name)
             self._imported_lockouts.delete_in_transaction(tx, self._tokens.namespace.id, mount.accessor, name)
@@ -75,6 +81,23 @@ class DeletionService:
             entity = entities.get_by_alias(tx.for_view(self._identity.view), mount.accessor, name)
             if entity is not None:  # the person may have logged in under another spelling
                 self._end_logins(tx, mount, entity, keeps_leases=kind.keeps_leases)
+                for entity_id in (entity.id, *entity.merged_ids):
+                    self._put_batch_tombstone(tx, mount, ENTITY_FIELD, entity_id)
+
+    async def end_batch_tokens(self, mount: Mount) -> None:
+        """End the batch tokens of a tainted auth method, before it is disabled or moved."""
+        with self._tombstones.view.transaction() as tx:
+            self._put_batch_tombstone(tx, mount, MOUNT_FIELD, MOUNT_FIELD)
+        await tx.commit()
+
+    def _put_batch_tombstone(self, tx: Transaction, mount: Mount, field: str, name: str) -> None:
+        now = self._tokens.now()
+        key = self._tokens.batch_tombstones.put(tx, TokenSelector(mount.path, field), name, now)
+        # A token may be from before the mount was tuned, or from before an earlier tombstone with a longer TTL.
+        max_ttl = max(self._mounts.get_mount_ttl_limits(mount).max, self._mounts.default_limits.max)
+        earlier_task = self._tasks.get(self._build_task_key(_BATCH_TASK_PREFIX + key))
+        due_time = max(now + max_ttl + _CLOCK_SKEW_SECONDS, 0.0 if earlier_task is None else earlier_task.at)
+        self._schedule(tx, _BATCH_TASK_PREFIX + key, due_time)
 
     def end_entity_access(self, tx: Transaction, entity: Entity) -> None:
         """Revoke the tokens and leases of a person's logins, in the transaction that deletes their entity.
@@ -107,6 +130,9 @@ class DeletionService:
         """Run a task of `TASK_KIND`, and return its next due time, or None."""
         if task_name.startswith(_ALIAS_TASK_PREFIX):
             await self.user_aliases.remove_expired(task_name.removeprefix(_ALIAS_TASK_PREFIX))
+            return None
+        if task_name.startswith(_BATCH_TASK_PREFIX):
+            await self._tokens.batch_tombstones.delete(task_name.removeprefix(_BATCH_TASK_PREFIX))
             return None
         return await self.remove_invalidated_tokens(task_name, leases)
 

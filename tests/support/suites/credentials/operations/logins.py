@@ -50,6 +50,25 @@ async def log_in_with_password(world, password):
     world.add("token", mount.parent, value=token, ends_with=frozenset({user, mount, entity}))
 
 
+@operation(
+    "userpass approle",
+    3,
+    credential=select("password", "secret ID"),
+    when=lambda world, credential: world.model.should_work(credential),
+)
+async def log_in_for_batch_token(world, credential):
+    record, mount = credential.parent, credential.parent.parent
+    ends_with = {record, mount}
+    await world.write(record.path, token_type="batch")
+    if credential.kind == "password":
+        token, entity = await world.log_in(credential)
+        ends_with.add(entity)
+    else:
+        token = (await probe_secret_id(world, credential)).auth.client_token
+    await world.write(record.path, token_type="default")
+    world.add("batch token", mount.parent, value=token, ends_with=frozenset(ends_with))
+
+
 @operation("userpass", 1.5, user=select("user"))
 async def demote_user(world, user):
     """Add a policy, which ends nothing, and take the user's own away for a moment."""
