@@ -1,7 +1,7 @@
 """Remove tokens that have expired or have a tombstone. The leases of a deleted role's tokens run to their expiry."""
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import partial
 
 from msgspec.structs import replace
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from strongroom_node.expiration.owners import get_token_origin
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.record import SHADOW
+from strongroom_node.tokens.record import ANCESTORS_MAX, SHADOW
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import min_positive
 
@@ -38,7 +38,7 @@ def detach_lease(tokens: TokenStore, root: TokenEntry, owner: TokenEntry, lease:
     expire_time = min(lease.expire_time, _compute_latest_expiry(root), _compute_latest_expiry(owner))
     has_other_entity = bool(root.entity_id) and owner.entity_id != root.entity_id
     is_in_same_namespace = owner.type != SHADOW and owner.namespace == root.namespace
-    holders = (root, owner) if is_in_same_namespace else ()
+    holders = (root, *_iter_lineage(tokens, owner, root)) if is_in_same_namespace else ()
     token_keys = {
         key for holder in holders for key in (holder.key, tokens.compute_accessor_key(holder.accessor)) if key
     }
@@ -55,6 +55,15 @@ def detach_lease(tokens: TokenStore, root: TokenEntry, owner: TokenEntry, lease:
         detached_from=root.path if is_in_same_namespace else "",  # elsewhere, that path is another mount's
         detached_token_keys=tuple(sorted(token_keys)),
     )
+
+
+def _iter_lineage(tokens: TokenStore, entry: TokenEntry, root: TokenEntry) -> Iterator[TokenEntry]:
+    """Yield a token and its ancestors up to `root`. They are still stored, because a removal starts at the leaves."""
+    for _ in range(ANCESTORS_MAX + 1):
+        yield entry
+        if entry.key == root.key or not entry.parent or (parent := tokens.get_stored(entry.parent)) is None:
+            return
+        entry = parent
 
 
 def _compute_latest_expiry(entry: TokenEntry) -> float:

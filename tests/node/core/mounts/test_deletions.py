@@ -329,6 +329,25 @@ async def test_revoking_a_token_of_a_deleted_role_revokes_its_leases(logins, pre
     assert not [key for key in list_keys(logins.node) if "lease/detached/" in key]
 
 
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize("route", ["revoke", "revoke-accessor"])
+@pytest.mark.parametrize("depth", [1, 2])
+async def test_revoking_a_token_between_a_deleted_role_and_a_lease_revokes_the_lease(logins, prefix, route, depth):
+    logins.prefix = prefix
+    await logins.create("role")
+    chain = [await logins.authenticate("role")]
+    for _ in range(3):
+        child = await logins.write(prefix + "auth/token/create", chain[-1].client_token)
+        chain.append(child.auth)
+    leases = [await logins.lease(auth.client_token, prefix) for auth in chain]
+    await logins.delete("role")
+    await logins.run_due_work()
+    field = {"token": chain[depth].client_token} if route == "revoke" else {"accessor": chain[depth].accessor}
+    await logins.node.request("update", f"{prefix}auth/token/{route}", "root", field)
+    await logins.run_due_work()
+    assert logins.accounts.existing == set(leases[:depth])
+
+
 async def test_revoking_a_path_in_a_namespace_keeps_the_leases_of_a_deleted_role_of_its_ancestor(logins):
     token = await logins.issue("role")
     owners = (token, await logins.create_token(token, "team/auth/token/create"))

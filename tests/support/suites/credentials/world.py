@@ -47,6 +47,8 @@ class World:
         """The report of the latest restore."""
         self.enabled_again: set[Item] = set()
         self.lease_ids: dict[Item, str] = {}
+        self.former_tokens: dict[Item, set[Item]] = {}
+        """The token of each detached lease, with its ancestors."""
         self.unpredictable: set[Item] = set()
         """The items about which the manual promises nothing any more."""
         self.scheduled_aliases: set[Item] = set()

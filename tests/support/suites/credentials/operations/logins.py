@@ -14,6 +14,7 @@ from strongroom_node.sdk.errors import BadRequest
 def end_tokens_keeping_leases(world: World, record: Item, *lease_owners: Item) -> None:
     """End the tokens of a user or role. Their leases then end only with the auth method or `lease_owners`."""
     for lease in select("lease", where=lambda item: item.exists and record in item.ends_with)(world):
+        world.former_tokens.setdefault(lease, {item for item in lease.ends_with if item.kind == "token"})
         lease.ends_with &= {record.parent, *lease_owners}
         world.model.cases["lease is detached"] += 1
     world.model.end(*(x for x in world.model.items if x.kind in {"token", "batch token"} and record in x.ends_with))

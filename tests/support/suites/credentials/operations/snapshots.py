@@ -120,6 +120,7 @@ async def restore_exactly(world, backup):
         world.model.rewind(item, backup.snapshot)
         if item.kind in {"lease", "batch token"} and (item.state != former_state or item not in backup.snapshot):
             world.unpredictable.add(item)
+    world.former_tokens.clear()
     world.ancestors = [*backup.ancestors, backup]
     await world.cluster.run_background_work()
     world.model.pass_days(0)

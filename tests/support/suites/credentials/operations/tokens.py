@@ -38,3 +38,29 @@ async def create_lease(world, mount, token):
 async def revoke_lease(world, lease):
     await world.write(f"{lease.parent.parent.path}sys/leases/revoke", lease_id=world.lease_ids[lease])
     world.model.end(lease)
+
+
+@operation(
+    "database",
+    3,
+    mount=select("database"),
+    token=select("token", where=lambda item: item.works and item.ends_with),
+    when=lambda _, mount, token: mount.parent is token.parent,
+)
+async def create_lease_of_grandchild(world, mount, token):
+    for _ in range(2):
+        await create_child_token(world, token, "token")
+        token = world.model.items[-1]
+    await create_lease(world, mount, token)
+
+
+def list_former_tokens(world):
+    tokens = {*tokens for lease, tokens in world.former_tokens.items() if lease.works}
+    return [item for item in world.model.items if item in tokens and item.state == "ended" and item.parent.works]
+
+
+@operation("database", 6, token=list_former_tokens)
+async def revoke_ended_token(world, token):
+    """Revoke a token that has ended with its role, which ends the leases that it and its descendants have left."""
+    await revoke_token(world, token)
+    world.model.end(*(lease for lease, tokens in world.former_tokens.items() if token in tokens))
