@@ -14,6 +14,7 @@ from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.identity import entities, keys, scim
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.login_records import LoginRecords
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
@@ -69,17 +70,29 @@ class UserAliases:
 
     def is_obsolete(self, tx: Transaction, entity: Entity, alias: Alias) -> bool:
         """Return whether an alias only waits for its removal time. Version 0.10 creates a user without clearing it."""
-        if not alias.removal_time or self._has_user(tx, alias):
+        if not alias.removal_time or self._find_user_path(tx, alias):
             return False
         return not self._must_stay(tx.for_view(self._identity.view), entity, alias)
 
-    def _has_user(self, tx: Transaction, alias: Alias) -> bool:
+    def require_deletable(self, tx: Transaction, entity: Entity) -> None:
+        """Raise BadRequest if an entity's deletion would readmit a local user, because the entity is disabled."""
+        if not entity.disabled:
+            return
+        if paths := [path for alias in entity.aliases if (path := self._find_user_path(tx, alias))]:
+            raise BadRequest(
+                f'the entity "{entity.name}" is disabled, and without it its user could log in again: '
+                f"first delete {' and '.join(paths)}"
+            )
+
+    def _find_user_path(self, tx: Transaction, alias: Alias) -> str:
+        """Return the API path of an alias's local user, or an empty string if there is none."""
         mount = self._mounts.get_by_accessor(alias.mount_accessor)
         if mount is None or mount.is_external or mount.type not in auth_registry.BUILTIN:
-            return False
-        _, records = auth_registry.load_auth_method(mount.type).token_records or ("", None)
+            return ""
+        path, records = auth_registry.load_auth_method(mount.type).token_records or ("", None)
         mount_tx = tx.for_view(self._identity.get_mount_view(mount))
-        return isinstance(records, LoginRecords) and records.has_local_user(mount_tx, alias.name)
+        has_user = isinstance(records, LoginRecords) and records.has_local_user(mount_tx, alias.name)
+        return mount.path + path + alias.name.lower() if has_user else ""
 
     def _set_removal_time(self, tx: Transaction, entity: Entity, alias: Alias, removal_time: int) -> None:
         if alias.removal_time != removal_time:

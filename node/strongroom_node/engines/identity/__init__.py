@@ -63,6 +63,7 @@ def declare_identity_engine(
     authorizers: AuthorizerSource | None = None,
     count_scim_problem: Callable[[str, str], None] = lambda _client, _problem: None,
     end_entity_access: Callable[[Transaction, Entity], None] = lambda _tx, _entity: None,
+    require_entity_deletable: Callable[[Transaction, Entity], None] = lambda _tx, _entity: None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
 
@@ -83,6 +84,7 @@ def declare_identity_engine(
             authorizers,
             count_scim_problem,
             end_entity_access,
+            require_entity_deletable,
         ),
         paths=PATHS,
         tasks=scim.TASKS,

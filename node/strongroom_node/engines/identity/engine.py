@@ -86,6 +86,7 @@ class IdentityEngine(Engine):
         authorizers: AuthorizerSource | None,
         count_scim_problem: Callable[[str, str], None],
         end_entity_access: Callable[[Transaction, Entity], None],
+        require_entity_deletable: Callable[[Transaction, Entity], None],
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
@@ -98,6 +99,7 @@ class IdentityEngine(Engine):
         self._authorizers = authorizers
         self.count_scim_problem = count_scim_problem
         self.end_entity_access = end_entity_access
+        self.require_entity_deletable = require_entity_deletable
 
     async def load_authorizer(self, request: Request) -> EquivalentAuthorizer:
         """Return the authorizer of a request's caller."""

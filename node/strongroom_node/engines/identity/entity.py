@@ -1,7 +1,7 @@
 """The `identity/entity` endpoints: create, read, update, delete and list entities."""
 
 from collections.abc import Callable
-from itertools import islice
+from itertools import batched, islice
 from typing import Any, Final
 
 import msgspec
@@ -138,12 +138,21 @@ async def delete_batch(engine: IdentityEngine, request: Request) -> Response | N
     ids = request.get("entity_ids", [])
     if not ids:
         raise BadRequest("missing entity ids to delete")
-    for start in range(0, len(ids), _DELETE_BATCH_SIZE):
-        await _delete_entities(engine, ids[start : start + _DELETE_BATCH_SIZE])
+    await _delete_entities(engine, ids)
     return None
 
 
 async def _delete_entities(engine: IdentityEngine, ids: list[str]) -> None:
+    async for entity_id in iter_time_sliced(ids):  # beforehand, because the deletion itself may disable an entity
+        with engine.store.view.transaction() as tx:
+            if (entity := entities.get(tx, entity_id)) is not None:
+                scim.check_entity_change(tx, entity, None)
+                engine.require_entity_deletable(tx, entity)
+    for batch in batched(ids, _DELETE_BATCH_SIZE, strict=False):
+        await _delete_entity_batch(engine, batch)
+
+
+async def _delete_entity_batch(engine: IdentityEngine, ids: tuple[str, ...]) -> None:
     has_more = True
     while has_more:
         with engine.store.view.transaction() as tx:

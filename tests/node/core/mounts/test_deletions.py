@@ -14,6 +14,7 @@ from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts import deletions
 from strongroom_node.core.mounts.system_view import MountSystemView
 from strongroom_node.core.token_support import CoreTokenSupport
+from strongroom_node.engines.identity import entity as entity_paths
 from strongroom_node.identity.imported_lockouts import ImportedLockout
 from strongroom_node.sdk.errors import BadRequest, InvalidToken, PermissionDenied
 from strongroom_node.sdk.token import TokenEntry
@@ -550,6 +551,46 @@ async def test_auth_method_returns_from_the_trash_without_the_alias_of_a_deleted
     await logins.node.request("delete", "sys/auth/userpass")
     await logins.write("sys/trash/auth/userpass")
     assert await count_aliases(logins, path) == 0
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize("route", ["id", "name", "batch"])
+async def test_disabled_entity_is_deleted_only_after_its_user(logins, monkeypatch, prefix, route):
+    monkeypatch.setattr(entity_paths, "_DELETE_BATCH_SIZE", 1)
+    logins.prefix = prefix
+    await logins.create("user")
+    entity_id = (await logins.authenticate("user")).entity_id
+    path = f"{prefix}identity/entity"
+    await logins.write(f"{path}/id/{entity_id}", name="alice", disabled=True)
+    other_id = (await logins.write(path, name="other")).data["id"]
+    request = {
+        "id": ("delete", f"{path}/id/{entity_id}"),
+        "name": ("delete", f"{path}/name/alice"),
+        "batch": ("update", f"{path}/batch-delete", "root", {"entity_ids": [other_id, entity_id]}),
+    }[route]
+    with pytest.raises(BadRequest, match=r"first delete auth/userpass/users/a$"):
+        await logins.node.request(*request)
+    with pytest.raises(PermissionDenied):
+        await logins.authenticate("user")
+    assert await count_aliases(logins, f"{path}/id/{other_id}") == 0
+    await logins.delete("user")
+    await logins.node.request(*request)
+    assert (await logins.write(path, name="alice")).data["id"] != entity_id
+
+
+@pytest.mark.parametrize(("method", "name"), [("approle", "a"), ("ldap", "a"), ("userpass", "../a")])
+async def test_disabled_entity_is_deleted_if_its_alias_names_no_local_user(logins, method, name):
+    await logins.write("sys/auth/other", type=method)
+    await logins.create("user")
+    if method == "approle":
+        await logins.write("auth/other/role/a", token_policies="all")
+    elif method == "ldap":
+        await logins.write("auth/other/users/a", policies="all")
+    components = logins.node.core.components
+    entity_id = await components.identity.ensure_entity(components.mounts.get("auth/other/"), name, {}, None)
+    await logins.write(f"identity/entity/id/{entity_id}", disabled=True)
+    await logins.node.request("delete", f"identity/entity/id/{entity_id}")
+    assert components.identity.get_entity(entity_id) is None
 
 
 async def test_user_who_is_created_again_stays_disabled(logins):

@@ -1,7 +1,7 @@
 """Create, use and delete users, entities, roles and secret IDs."""
 
 import math
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 from support.suites.credentials.model import ALIAS_RETENTION_SECONDS, Item
 from support.suites.credentials.operations.mounts import move_to_trash
@@ -132,8 +132,12 @@ def has_specified_fate(world: World, entity: Item) -> bool:
 
 @operation("userpass", 2, entity=select("entity", where=lambda item: item.exists), when=has_specified_fate)
 async def delete_entity(world, entity):
-    await world.delete(entity.path)
-    world.model.end(entity)
+    aliases = [item for item in world.model.items if item.kind == "alias" and item.needs is entity and item.exists]
+    would_readmit = entity.is_suspended and any(world.model.find(x.parent, "user", x.name) for x in aliases)
+    with suppress(BadRequest) if would_readmit else nullcontext():
+        await world.delete(entity.path)
+        world.model.require(not would_readmit, "is deleted, although its user could log in again", entity)
+        world.model.end(entity)
 
 
 # --- roles and secret IDs
