@@ -21,6 +21,7 @@ from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_node.tokens.engine import TIDY_RUNNING, TIDY_STARTED
 from strongroom_node.tokens.responses import format_timestamp
 from strongroom_node.tokens.ttl import compute_remaining_ttl
+from strongroom_storage.errors import InputRefused
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -88,11 +89,21 @@ async def renew_lease(engine: SystemEngine, request: Request) -> Response | None
 async def revoke_lease(engine: SystemEngine, request: Request) -> Response | None:
     """Revoke a lease, synchronously or in the background."""
     lease_id = _parse_lease_id(request)
+    _reject_prefix(engine.components.leases, lease_id)
     if request.get("sync", True):
         with suppress(ClusterOnHold):
             return await _report_warnings(engine.components.leases.revoke(lease_id))
     await engine.components.leases.schedule_revocation(lease_id)
     return _build_queued_response(engine)
+
+
+def _reject_prefix(leases: LeaseStore, lease_id: str) -> None:
+    """Raise BadRequest for a prefix of leases, which would otherwise count as a lease that is already revoked."""
+    with suppress(InputRefused):  # the ID is not a valid storage key
+        if leases.get_stored(lease_id) is None and leases.list_page(lease_id, limit=1):
+            raise BadRequest(
+                "nothing was revoked: this is a prefix of leases; use -prefix, or sys/leases/revoke-prefix"
+            )
 
 
 async def revoke_prefix(engine: SystemEngine, request: Request) -> Response | None:

@@ -224,6 +224,8 @@ async def revoke_token(engine: TokenEngine, request: Request) -> None:
     if entry is not None:
         await _revoke_token(engine, entry)
         return
+    if engine.store.lookup_accessor(token) is not None:
+        raise BadRequest("nothing was revoked: this is an accessor; use -accessor, or auth/token/revoke-accessor")
     key = engine.store.compute_key(extract_stored_token(token))
     await _revoke_invalidated_token(engine, key)
     await engine.support.expire_detached_leases(key)
@@ -241,6 +243,8 @@ async def revoke_accessor(engine: TokenEngine, request: Request) -> Response | N
     accessor = _require_accessor(request)
     entry = engine.store.lookup_accessor(accessor)
     if entry is None:
+        if engine.store.lookup(accessor) is not None:
+            raise BadRequest("nothing was revoked: this is a token; omit -accessor, or use auth/token/revoke")
         accessor_key = engine.store.compute_accessor_key(accessor)
         await _revoke_invalidated_token(engine, engine.store.find_key_by_accessor(accessor_key))
         await engine.support.expire_detached_leases(accessor_key)

@@ -55,7 +55,7 @@ async def test_accessor_cannot_be_used_as_a_token(node):
     assert isinstance(
         await node.expect_error("update", "auth/token/lookup", token=auth.accessor), errors.PermissionDenied
     )
-    await node.request("update", "auth/token/revoke", token=auth.accessor)
+    assert isinstance(await node.expect_error("update", "auth/token/revoke", token=auth.accessor), errors.BadRequest)
     await node.request("read", "auth/token/lookup-self", auth.client_token)
 
 

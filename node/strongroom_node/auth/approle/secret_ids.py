@@ -1,5 +1,6 @@
 """Issue, look up and destroy secret IDs, by value or by accessor."""
 
+from contextlib import suppress
 from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine, Role
@@ -22,6 +23,7 @@ from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.errors import InputRefused
 
 SECRET_ID_CHARACTERS_MAX: Final = 4096
 METADATA_CHARACTERS_MAX: Final = 4096
@@ -124,7 +126,11 @@ async def lookup(engine: AppRoleEngine, request: Request) -> Response | None:
 
 async def destroy(engine: AppRoleEngine, request: Request) -> Response | None:
     """Destroy a secret ID."""
-    await _destroy_secret_id(engine, request, _find_key_by_secret_id(engine, request))
+    key = _find_key_by_secret_id(engine, request)
+    with suppress(InputRefused):  # a secret ID need not be a valid storage key
+        if find_key_by_accessor(engine, _require_role(engine, request), request.get("secret_id")) is not None:
+            raise BadRequest("nothing was destroyed: this is an accessor; use the role's secret-id-accessor/destroy")
+    await _destroy_secret_id(engine, request, key)
     return None
 
 
