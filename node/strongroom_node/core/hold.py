@@ -1,7 +1,8 @@
 """The hold of a copied cluster: it modifies no external system until an operator activates it.
 
 A takeover converts a Vault or OpenBao backup into our storage, a recovery rebuilds a cluster from its own backups, and
-a restore may install another cluster's snapshot. In all cases the old cluster may still be running.
+a restore may install another cluster's snapshot. A secondary site whose replication is disabled is held like a restore.
+In all cases the old cluster may still be running.
 The hold is replicated to secondary sites and included in snapshots, so every copy of the converted data is on hold too.
 
 A mount on hold may issue, renew and revoke its *own* credentials: new ones, which the old cluster does not know.
@@ -40,6 +41,9 @@ WARNING_INTERVAL_SECONDS: Final = 300.0
 
 RESTORED_SNAPSHOT_KEY: Final = "core/recovery-hold"
 """The storage key of a `RestoredSnapshot`. It is in plaintext, because a restore may not know the snapshot's keys."""
+
+DISABLED_SECONDARY_ID: Final = "none (disabled secondary)"
+"""The `id` of a `RestoredSnapshot` that stands for a former secondary's data. Its `index` is of that site's own log."""
 
 _log = structlog.get_logger("core")
 
@@ -85,19 +89,20 @@ class RestoredSnapshot(msgspec.Struct, frozen=True, kw_only=True):
         return TakeoverState(
             self.restored_at,
             is_recovery=True,
-            source_index=self.index,
+            source_index=0 if self.id == DISABLED_SECONDARY_ID else self.index,
             is_restore=True,
             source_start=get_copy_start(source),
         )
 
     def build_report(self) -> dict[str, Any]:
         """Return the hold's report, in the form of a recovery's."""
+        source = "a secondary site" if self.id == DISABLED_SECONDARY_ID else "restored from another cluster's snapshot"
         return {
             "origin": "recovery",
             "source": {"snapshot": self.id},
             "recovered": {"time": self.created, "index": self.index},
             "later": None,
-            "warnings": ["this cluster was restored from another cluster's snapshot, and knows no later revocation"],
+            "warnings": [f"this cluster was {source}, and knows no later revocation"],
         }
 
 

@@ -10,10 +10,13 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
 import structlog
+from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.shipping.timelines import TIMELINES_MAX, Timeline
+from strongroom_node.core.hold import DISABLED_SECONDARY_ID, RESTORED_SNAPSHOT_KEY, RestoredSnapshot
 from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
@@ -61,12 +64,28 @@ async def enable_primary(context: SiteContext, keep_log_bytes: int | None) -> No
 
 
 async def disable(context: SiteContext, mode: str) -> None:
-    """Disable replication on a cluster of this mode. The cluster keeps its data, and accepts writes."""
+    """Disable replication on a cluster of this mode. The cluster keeps its data, and accepts writes.
+
+    A secondary with the primary's data goes on hold, or it would revoke leases that the primary has renewed since.
+    The hold is part of the same write, because the duties of a primary start as soon as that write is applied.
+    """
     state = context.store.read_latest()
     if state.mode != mode:
         raise BadRequest(f"this cluster is not a {mode}; its mode is {state.mode}")
-    await context.store.write(SiteState(), {PROGRESS_KEY: None, **loss_report.build_records(None)})
+    hold_records = _build_hold_records(context) if state.is_secondary and state.timelines else {}
+    await context.store.write(SiteState(), {PROGRESS_KEY: None, **loss_report.build_records(None)}, hold_records)
     _log.warning("replication disabled", mode=mode)
+    await context.namespaces.node.takeover_hold.complete_restore()  # the plain record would outlast a new link
+
+
+def _build_hold_records(context: SiteContext) -> dict[str, bytes]:
+    snapshot = RestoredSnapshot(
+        restored_at=context.now(),
+        id=DISABLED_SECONDARY_ID,
+        index=context.history.last_entry.log_index,
+        created=format_rfc3339(context.store.read_progress().time or context.now()),
+    )
+    return {RESTORED_SNAPSHOT_KEY: msgpack.encode(snapshot)}
 
 
 async def demote(context: SiteContext) -> None:

@@ -12,6 +12,7 @@ from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_PREFIX, 
 from strongroom_cluster.shipping.timelines import Position, Timeline
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.barrier.plain import build_plain_operations
 from strongroom_storage.errors import RootKeyInvalid
 from strongroom_storage.log import Operation
 from strongroom_storage.write_future import WriteFuture
@@ -206,8 +207,13 @@ class SiteStore:
         """Return whether records from the primary are in flight."""
         return PROGRESS_KEY in self.barrier.in_flight.values
 
-    def write(self, state: SiteState, records: Mapping[bytes, bytes | None] | None = None) -> WriteFuture:
-        """Queue a write of the new state together with `records`, which must be local to this site.
+    def write(
+        self,
+        state: SiteState,
+        records: Mapping[bytes, bytes | None] | None = None,
+        plain_records: Mapping[str, bytes] | None = None,
+    ) -> WriteFuture:
+        """Queue a write of the new state with `records` and unencrypted `plain_records`, all local to this site.
 
         A site that becomes a secondary rejects writes to replicated records at once, before this write commits.
         """
@@ -215,7 +221,8 @@ class SiteStore:
         if self._is_restoring():
             raise Unavailable("a snapshot is being restored; nothing was changed, retry afterwards")
         encoded = None if state == _DISABLED else msgpack.encode(state)
-        committed = self.barrier.submit({SITE_STATE_KEY: encoded, **(records or {})})
+        plain_operations = build_plain_operations(plain_records or {})
+        committed = self.barrier.submit({SITE_STATE_KEY: encoded, **(records or {})}, replicated=plain_operations)
         if state.is_secondary:
             self._demotions_in_flight += 1
             self._update_fence()

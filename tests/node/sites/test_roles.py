@@ -350,3 +350,19 @@ async def test_null_replication_setting_is_treated_as_omitted(pair):
     await east.dr("secondary/config", serve_reads=True, max_staleness=30)
     await east.dr("secondary/config", serve_reads=None, max_staleness=None)
     assert await east.read("sys/replication/dr/secondary/config") == {"serve_reads": True, "max_staleness": 30}
+
+
+async def test_disabled_secondary_is_on_hold_from_its_first_write_until_it_is_activated(pair):
+    await pair.link()
+    hold = pair.west.core.components.takeover_hold
+    observed = []
+    pair.west.core.replication.store.on_changed.append(lambda _previous: observed.append(hold.is_on_hold()))
+    await pair.west.dr("secondary/disable")
+    assert observed == [True]
+    assert hold.is_on_hold()
+    assert hold.find_restored_snapshot() is None
+    assert "was a secondary" in hold.read_report()["warnings"][0]
+    await pair.west.request("update", "sys/takeover/activate")
+    assert not hold.is_on_hold()
+    await pair.east.dr("primary/disable")
+    assert not pair.east.core.components.takeover_hold.is_on_hold()

@@ -155,8 +155,8 @@ def _disable_replication(context: Context) -> int:
     steps = [f"Disable replication on the {mode} {site.address}. It keeps its data, and accepts writes."]
     if mode == "secondary":
         steps.append(
-            "It will revoke its copies of the primary's leases as they expire,"
-            " and rotate the same credentials that the primary rotates."
+            "Put it on hold: it revokes and rotates none of the primary's credentials"
+            f' until you run "{context.program} operator activate".'
         )
     confirm_plan(context, steps)
     site.write("disabling replication", f"{mode}/disable")
