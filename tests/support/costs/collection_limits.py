@@ -178,7 +178,8 @@ ROWS = (
         None,
         "users token-roles ssh-roles cert-roles secret-ids",
         "sdk/records:prefix sdk/records:self auth/approle/secret_ids:prefix auth/cert/engine:ROLES "
-        "engines/ssh/issuers:ROLES engines/ssh/otp:ROLES engines/ssh/roles:ROLES engines/pki/issuer_expiry:ROLES",
+        "engines/ssh/issuers:ROLES engines/ssh/otp:ROLES engines/ssh/roles:ROLES engines/pki/issuer_expiry:ROLES "
+        "auth/jwt/config:prefix",
     ),
     Row("CRLs of a cert auth method", None, "crls", "auth/cert/engine:CRLS auth/cert/login:prefix"),
     Row(

@@ -10,7 +10,9 @@ import structlog
 from strongroom_node.auth.jwt.engine import JWTEngine, parse_provider_config
 from strongroom_node.auth.jwt.google import GoogleSettings, require_key_access, sign_assertion
 from strongroom_node.auth.jwt.provider import DISCOVERY_PATH, ISSUER_MISMATCH_MESSAGE, ProviderClient
-from strongroom_node.auth.jwt.record import CONFIG, Config
+from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config
+from strongroom_node.auth.jwt.shared_issuers import build_unbound_role_error, has_shared_issuer, is_unbound
+from strongroom_node.sdk.concurrency.record_scan import RecordScan
 from strongroom_node.sdk.diagnosis.notes import suggest_connection_remedy
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import (
@@ -92,6 +94,11 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
     for failure in await asyncio.gather(*checks, return_exceptions=True):
         if failure is not None:
             raise failure
+    if has_shared_issuer(config):
+        unbound_roles = RecordScan(engine.view, ROLES.prefix, ROLES.decode, select=is_unbound)
+        await unbound_roles.load()
+        if name := next(iter(unbound_roles.finish()), ""):
+            raise build_unbound_role_error(name)
     await CONFIG.update_from_request(engine, request, lambda _before, _request: config)
     return Response(warnings=warnings) if warnings else None
 

@@ -9,9 +9,11 @@ from strongroom_node.auth.jwt.record import (
     CALLBACK_MODE_CLIENT,
     CALLBACK_MODE_DEVICE,
     CALLBACK_MODE_DIRECT,
+    CONFIG,
     ROLES,
     Role,
 )
+from strongroom_node.auth.jwt.shared_issuers import build_unbound_role_error, has_shared_issuer, is_unbound
 from strongroom_node.auth.jwt.state import STATE_TTL_SECONDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, Map, Name, SignedDuration, StringList, Text
@@ -78,7 +80,15 @@ def _describe_role(role: Role) -> dict[str, Any]:
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
-    role = await ROLES.update_from_request(engine, request, update_role)
+
+    def build_bound_role(before: Role | None, request: Request) -> Role:
+        role = update_role(before, request)
+        config = CONFIG.get(engine.view)
+        if config is not None and has_shared_issuer(config) and is_unbound(role):
+            raise build_unbound_role_error(ROLES.key(request))
+        return role
+
+    role = await ROLES.update_from_request(engine, request, build_bound_role)
     return Response(warnings=[VERBOSE_LOGGING_WARNING]) if role.verbose_oidc_logging else None
 
 
