@@ -159,6 +159,8 @@ class EngineType:
     """
     restore: RestoreRules | None = None
     """Which records a restore takes from the snapshot. Without it, an enabled mount is not restored at all."""
+    is_certificate_revoked: Callable[[StorageView, bytes], bool] | None = None
+    """Returns whether a mount, given by its storage, has revoked a certificate in DER. Only `pki` is queried."""
 
     def build_use_limit_checks(self, mount: Mount) -> tuple[RecordCheck[Any], ...]:
         """Return the check for a `token_num_uses` that the mount would ignore, if it issues only batch tokens."""

@@ -183,6 +183,9 @@ class SystemView(Protocol):
     def _list_views_of_type(self) -> list[StorageView]:
         """Return the storage of the namespace's mounts of this type, also of those in the trash. Not for plugins."""
 
+    def _is_any_certificate_revoked(self, certificates: Sequence[bytes]) -> bool:
+        """Return whether a PKI mount of the namespace has revoked one of these DER certificates. Not for plugins."""
+
     def queue_sync(self, tx: Transaction, path: str, *, recoverable_until: float | None = None) -> None:
         """Queue a changed secret for its sync destinations, if it has any, in the transaction that changes it.
 

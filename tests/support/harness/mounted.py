@@ -117,6 +117,9 @@ class System:
     def _list_views_of_type(self) -> list[StorageView]:
         return [self.view]
 
+    def _is_any_certificate_revoked(self, certificates: Sequence[bytes]) -> bool:
+        return False
+
     def _get_entry_bytes_max(self) -> int:
         return VALUE_BYTES_MAX
 

@@ -130,7 +130,7 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
                 continue
         revoking_crls = RecordScan(engine.view, CRLS.prefix, CRLS.decode, select=partial(_is_revoked, match.chain))
         await revoking_crls.load()
-        if revoking_crls.finish():
+        if revoking_crls.finish() or _is_revoked_by_pki_mount(engine, match.chain):
             revoked_chains.add(match.chain)
             continue
         current_role = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
@@ -172,6 +172,11 @@ def _add_issuers_if_pinned(match: RoleMatch) -> RoleMatch:
 
 def _is_revoked(chain: Chain, crl: StoredCRL) -> bool:
     return any(crl.is_revoked(certificate) for certificate in chain)
+
+
+def _is_revoked_by_pki_mount(engine: CertEngine, chain: Chain) -> bool:
+    certificates = [certificate.public_bytes(Encoding.DER) for certificate in chain]
+    return engine.system._is_any_certificate_revoked(certificates)  # noqa: SLF001 -- not for plugins
 
 
 def hash_public_key(leaf: x509.Certificate) -> str:

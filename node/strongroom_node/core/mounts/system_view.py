@@ -1,6 +1,6 @@
 """The system view through which one mount's engine accesses the node."""
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -15,6 +15,7 @@ from strongroom_node.core.mounts.external import ExternalCatalog
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.scheduling.thread_pool import PoolShare
 from strongroom_node.core.wrapping import ResponseWrapper
+from strongroom_node.engines.registry import load_engine_type
 from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
@@ -243,12 +244,20 @@ class MountSystemView:
         return sum(self._services.tasks.count(tx, mount.accessor, kind) for mount in mounts)
 
     def _list_views_of_type(self) -> list[StorageView]:
+        return self._list_views(self._mount.type)
+
+    def _is_any_certificate_revoked(self, certificates: Sequence[bytes]) -> bool:
+        views = self._list_views("pki")
+        is_revoked = load_engine_type("pki").is_certificate_revoked if views else None
+        return is_revoked is not None and any(is_revoked(view, der) for view in views for der in certificates)
+
+    def _list_views(self, mount_type: str) -> list[StorageView]:
         mounts = self._services.mounts
         restorable = (entry.mount for entry in mounts.trash.list_entries() if entry.expires_at)
         return [
             self._services.open_view(mount.storage_prefix)
             for mount in (*mounts.all().values(), *restorable)
-            if mount.type == self._mount.type and not mount.is_external
+            if mount.type == mount_type and not mount.is_external
         ]
 
     def queue_sync(self, tx: Transaction, path: str, *, recoverable_until: float | None = None) -> None:

@@ -4,6 +4,7 @@ from strongroom_node.engines.pki.acme import directory as acme
 from strongroom_node.engines.pki.acme.records import delete_due_records
 from strongroom_node.engines.pki.crl_publisher import refresh_crls
 from strongroom_node.engines.pki.engine import PKIEngine
+from strongroom_node.engines.pki.parent_revocation import is_certificate_revoked
 from strongroom_node.engines.pki.paths import (
     crl,
     fetch,
@@ -69,6 +70,7 @@ ENGINE = EngineType(
     periodic_during_takeover_hold=run_periodic_work_during_takeover_hold,
     record_checks=(roles.RECORD_CHECK,),
     restore=RESTORE_RULES,
+    is_certificate_revoked=is_certificate_revoked,
     help="Generate or import a CA, and write a role that defines what may be issued. Then call `issue` "
     "for a private key with its certificate, or `sign` to sign a CSR.",
 )

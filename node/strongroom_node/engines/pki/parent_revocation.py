@@ -22,9 +22,11 @@ from strongroom_node.engines.pki.engine import (
 from strongroom_node.engines.pki.issuer_store import put_issuer
 from strongroom_node.engines.pki.records import Issuer
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
+from strongroom_node.engines.pki.x509.der import DERInvalid
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.sdk.crypto.x509 import RSA_EXPONENT_BITS_MAX
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 
 def mark_issuer_revoked(issuer: Issuer, revoked_at: int) -> Issuer:
@@ -57,17 +59,25 @@ def adopt_revocations(engine: PKIEngine, tx: Transaction, issuer_ids: Iterable[s
     return warnings
 
 
+def is_certificate_revoked(view: StorageView, der: bytes) -> bool:
+    """Return whether the mount with this storage has revoked a certificate as its CA."""
+    try:
+        return bool(_find_revocation_time(view, ParsedCertificate(der)))
+    except DERInvalid:  # a mount revokes only what it can parse
+        return False
+
+
 def _list_mount_transactions(engine: PKIEngine, tx: Transaction) -> list[Transaction]:
     return [tx.for_view(view) for view in engine.system._list_views_of_type()]  # noqa: SLF001 -- not for plugins
 
 
-def _find_revocation_time(tx: Transaction, certificate: ParsedCertificate) -> int:
+def _find_revocation_time(store: StorageView | Transaction, certificate: ParsedCertificate) -> int:
     """Return when a mount revoked a certificate as its CA, or 0."""
-    packed = tx.get(REVOKED_PREFIX + format_serial_key(certificate.serial_number))
+    packed = store.get(REVOKED_PREFIX + format_serial_key(certificate.serial_number))
     if packed is None:
         return 0
     revocation = records.decode_revocation(packed)
-    issuers = (load_issuer(tx, issuer_id) for issuer_id in load_directory(tx, ISSUER_DIRECTORY).names)
+    issuers = (load_issuer(store, issuer_id) for issuer_id in load_directory(store, ISSUER_DIRECTORY).names)
     is_revoked = any(issuer.ca_id == revocation.ca_id and _is_parent(issuer, certificate) for issuer in issuers)
     return revocation.time if is_revoked else 0
 
