@@ -15,6 +15,7 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import KVEngine
 from strongroom_node.engines.kv.record import DeletionPeriod, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, store_secret
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_storage.transaction import Transaction
 
@@ -66,6 +67,24 @@ def iter_trash(engine: KVEngine) -> Iterator[tuple[str, TrashedSecret]]:
             if (packed := engine.view.get(TRASH + name)) is not None:
                 yield TRASH + name, decode_trashed(packed)
         after = names[-1]
+
+
+async def find_entry_keys(engine: KVEngine, path: str) -> list[str]:
+    """Return the storage keys of the unexpired entries that had a path."""
+    return [key async for key, trashed in iter_time_sliced(iter_trash(engine)) if trashed.path == path]
+
+
+def destroy_trashed_versions(engine: KVEngine, tx: Transaction, key: str, version_numbers: set[int]) -> None:
+    """Destroy versions of the entry at `key`, unless it was restored or erased meanwhile."""
+    if (packed := tx.get(key)) is None:
+        return
+    trashed = decode_trashed(packed)
+    secret = record.destroy_versions(trashed.secret, version_numbers, engine.now())
+    for data_key in set(list_data_keys(trashed.secret)).difference(list_data_keys(secret)):
+        tx.delete(data_key)
+    tx.put(key, record.encode(msgspec.structs.replace(trashed, secret=secret)))
+    if secret.current_version in version_numbers:  # sync keeps its copy while an undo can return that version
+        engine.system.queue_sync(tx, trashed.path, recoverable_until=0.0)
 
 
 async def purge_expired(engine: KVEngine) -> float:

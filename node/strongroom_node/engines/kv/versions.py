@@ -13,6 +13,7 @@ from strongroom_node.engines.kv.engine import (
 from strongroom_node.engines.kv.events import emit_secret_change
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
+from strongroom_node.engines.kv.trash import destroy_trashed_versions, find_entry_keys
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Int, StringList, Text
@@ -94,13 +95,16 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def destroy(engine: KVEngine, request: Request) -> Response | None:
-    """Permanently delete the data of versions."""
+    """Permanently delete the data of versions. If the secret's metadata was deleted, they are in the trash."""
     path, version_numbers = require_write_path(request), _require_version_numbers(request, "no version number provided")
+    trash_keys = await find_entry_keys(engine, path) if engine.get_secret(path) is None else []
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None:
             changed = record.destroy_versions(secret, version_numbers, engine.now())
             _store_change(engine, tx, path, "destroy", version_numbers, secret, changed)
+        for key in trash_keys:
+            destroy_trashed_versions(engine, tx, key, version_numbers)
     await tx.commit()
     return None
 

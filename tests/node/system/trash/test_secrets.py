@@ -107,3 +107,36 @@ async def test_tenant_at_its_byte_limit_frees_space_by_erasing_the_trash(node):
     assert (type(error), "sys/trash" in error.messages[0]) == (TooManyRequests, True)
     await node.request("delete", "a/sys/trash/secrets/kv", recursive=True)
     await node.request("update", "a/kv/data/new", data={"k": "v"})
+
+
+async def test_version_that_is_destroyed_after_its_metadata_was_deleted_leaves_the_trash(node):
+    await delete(node, "team/key", "team/key2")
+    for value in ("leaked", "kept"):
+        await put(node, "secret/team/key", value)
+    await node.request("delete", "secret/metadata/team/key")
+    for _ in range(2):
+        await node.request("update", "secret/destroy/team/key", versions=[1])
+    engine = node.core.components.router.find("secret/").engine
+    entries = [entry for _, entry in trash.iter_trash(engine)]
+    versions = sorted((entry.path, list(entry.secret.list_stored_versions())) for entry in entries)
+    assert versions == [("team/key", []), ("team/key", [2]), ("team/key2", [1])]
+    keys = [f"versions/{entry.secret.id}/1" for entry in entries if entry.path == "team/key"]
+    assert not set(keys) & set(list_records(node, "secret/"))
+
+
+async def test_destroying_a_version_of_a_live_secret_spares_its_deleted_namesake(node):
+    await delete(node, "team/key")
+    await put(node, "secret/team/key", "live")
+    await node.request("update", "secret/destroy/team/key", versions=[1])
+    ((_, entry),) = trash.iter_trash(node.core.components.router.find("secret/").engine)
+    assert entry.secret.is_version_stored(1)
+
+
+async def test_undo_does_not_return_a_version_that_was_destroyed_in_the_trash(node):
+    await put(node, "secret/team/key", "leaked")
+    node.time += 10
+    before = format_rfc3339(node.time)
+    node.time += 10
+    await node.request("delete", "secret/metadata/team/key")
+    await node.request("update", "secret/destroy/team/key", versions=[1])
+    assert "was destroyed" in str(await node.expect_error("update", "sys/undo", path="secret/team/key", to=before))
