@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
+from msgspec.structs import replace
 
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
@@ -59,6 +60,8 @@ from strongroom_node.sdk.response import Response
 
 _KEY_SOURCES: Final = ("internal", "exported", "existing", "kms")
 _CROSS_SIGN: Final = "intermediate/cross-sign"
+_ROOT_TTL_SECONDS_MAX: Final = 36_525 * 86_400
+"""A century, which keeps the expiry within the dates that a certificate can hold."""
 
 
 def _get_key_source(request: Request) -> str:
@@ -75,8 +78,11 @@ async def _generate_or_load_key(engine: PKIEngine, request: Request) -> SigningK
 
 
 async def _approve_ca_request(engine: PKIEngine, request: Request, role: Role) -> ApprovedRequest:
+    limits = engine.get_validity_limits()
+    if request.get("ttl") and not engine.mount.config.max_lease_ttl:  # the server's maximum is meant for leases
+        limits = replace(limits, ttl_max=max(limits.ttl_max, _ROOT_TTL_SECONDS_MAX))
     decision = await evaluate_against_role(
-        engine, role, parse_certificate_request(request, role), "", engine.get_validity_limits(), engine.now()
+        engine, role, parse_certificate_request(request, role), "", limits, engine.now()
     )
     if not isinstance(decision, ApprovedRequest):
         first_violation = decision[0]
@@ -231,8 +237,8 @@ _ROOT_FIELDS: Final[dict[str, Field]] = {
     **_NEW_KEY_FIELDS,
     **FORMAT_FIELDS,
     "ttl": Duration(
-        "TTL of the CA, up to the mount's max lease TTL. The CA must outlive the certificates that it issues, "
-        "so the default, the mount's default lease TTL, is usually too short.",
+        "TTL of the CA, up to a max lease TTL that is set on the mount. The CA must outlive the certificates that it "
+        "issues, so the default, the mount's default lease TTL, is usually too short.",
         common=True,
     ),
     "issuer_name": Text("Name of the issuer.", common=True),
