@@ -308,8 +308,7 @@ class Descendants:
                 return None
             if tx.for_view(self._store.get_child_names_view(record.id)).list_page(limit=1):
                 raise BadRequest("unable to delete namespace containing child namespaces")
-            if record.lock is not None and record.lock.depth < depth:
-                raise BadRequest(f'cannot delete namespace "{record.path}": an ancestor\'s administrator has locked it')
+            _require_no_ancestor_lock(record, depth)
             sync_view = self._store.create_scope(record.id).view(sync_store.PREFIX)
             if not (force or record.tainted) and tx.for_view(sync_view).walk("associations", limit=1):
                 raise BadRequest(
@@ -366,6 +365,12 @@ class Descendants:
         await tx.commit()
         _log.info("namespace restored", path=path, id=entry.record.id)
 
+    async def require_erasable(self, record: NamespaceRecord, depth: int) -> None:
+        """Raise BadRequest if a deleted namespace, or one that is erased with it, was locked from above `depth`."""
+        _require_no_ancestor_lock(record, depth)
+        async for child in self.iter_trashed(record):
+            await self.require_erasable(child.record, depth)
+
     async def erase(self, entry: TrashedNamespace) -> None:
         """Erase a child that `list_trashed_namesakes` has just returned. A tainted one is erased by its deletion."""
         if entry.record.tainted:
@@ -374,6 +379,11 @@ class Descendants:
             await tx.commit()
         else:
             await self._tree.trash.erase(entry)
+
+
+def _require_no_ancestor_lock(record: NamespaceRecord, depth: int) -> None:
+    if record.lock is not None and record.lock.depth < depth:
+        raise BadRequest(f'cannot delete namespace "{record.path}": an ancestor\'s administrator has locked it')
 
 
 def _require_untainted(record: NamespaceRecord) -> NamespaceRecord:

@@ -94,7 +94,7 @@ def _validate_metadata(metadata: dict[str, Any]) -> dict[str, str]:
 async def delete_namespace(engine: SystemEngine, request: Request) -> Response:
     """Start revoking the leases of a child namespace, after which it moves to the trash."""
     name, force = parse_name(request), request.get("force", False)
-    depth = _require_granting_depth(engine, request, needs_sudo=force)
+    depth = require_granting_depth(engine, request, needs_sudo=force)
     window_seconds = await engine.descendants.delete(name, depth, force=force)
     if window_seconds is None:
         return Response(warnings=["requested namespace does not exist"])
@@ -145,7 +145,7 @@ async def list_accessible(engine: SystemEngine, request: Request) -> Response:
 
 async def lock_namespace(engine: SystemEngine, request: Request) -> Response:
     """Lock the API of the request's namespace or of a descendant, and return the unlock key."""
-    depth = _require_granting_depth(engine, request, needs_sudo=False)
+    depth = require_granting_depth(engine, request, needs_sudo=False)
     return Response(data={"unlock_key": await engine.descendants.lock(request.get("path", ""), depth)})
 
 
@@ -165,7 +165,8 @@ def _find_granting_depth(engine: SystemEngine, request: Request, *, needs_sudo: 
     )
 
 
-def _require_granting_depth(engine: SystemEngine, request: Request, *, needs_sudo: bool) -> int:
+def require_granting_depth(engine: SystemEngine, request: Request, *, needs_sudo: bool) -> int:
+    """Return the depth of the outermost namespace whose policies allow the request. Raises PermissionDenied."""
     depth = _find_granting_depth(engine, request, needs_sudo=needs_sudo)
     if depth is None:
         raise deny_request(request)

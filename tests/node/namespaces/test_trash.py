@@ -329,3 +329,18 @@ async def test_move_to_the_trash_survives_a_failover_after_each_of_its_writes(no
     await node.request("update", f"{TRASH}/b")
     assert (failovers > 2, node.accounts.existing) == (True, set())
     assert [await is_readable(node, "b/kv/x", each) for each in ("root", token)] == [True, False]
+
+
+@pytest.mark.parametrize("deleted", [["a/c/d"], ["a/c/d", "a/c"]], ids=["itself", "with its parent"])
+@pytest.mark.parametrize("locker", ["root", "tenant"])
+async def test_tenant_cannot_erase_a_namespace_that_an_ancestor_has_locked(node, deleted, locker):
+    await create_namespaces(node, "a/c/d")
+    tenant = await create_token(node, "a/")
+    await node.request("update", "a/sys/namespaces/api-lock/lock/c/d", tenant if locker == "tenant" else "root")
+    await delete(node, *deleted)
+    parent, _, name = deleted[-1].rpartition("/")
+    if locker == "root":
+        assert "has locked it" in str(await node.expect_error("delete", f"{parent}/{TRASH}/{name}", tenant))
+        assert await list_trash(node, parent + "/") == [name + "/"]
+    await node.request("delete", f"{parent}/{TRASH}/{name}", tenant if locker == "tenant" else "root")
+    assert await list_trash(node, parent + "/") == []

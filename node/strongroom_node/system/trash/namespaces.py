@@ -11,7 +11,7 @@ from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.system.kv_tools.location import load_caller
-from strongroom_node.system.namespaces import parse_name
+from strongroom_node.system.namespaces import parse_name, require_granting_depth
 from strongroom_node.system.trash.mounts import CHOICES_LISTED_MAX, require_remount
 from strongroom_node.system.trash.window import WINDOW_FIELD, build_missing_entry_error, describe_window
 
@@ -78,7 +78,11 @@ async def restore_namespace(engine: SystemEngine, request: Request) -> Response:
 
 async def erase_namespace(engine: SystemEngine, request: Request) -> Response | None:
     """Erase a deleted child and its deleted descendants before their `undo_window` expires."""
+    depth = require_granting_depth(engine, request, needs_sudo=True)
     entry = _select_entry(engine, request)
+    await engine.descendants.require_erasable(entry.record, depth)
+    if _select_entry(engine, request) != entry:
+        raise BadRequest(f'the deleted namespace "{entry.record.path}" has changed concurrently; retry')
     await engine.descendants.erase(entry)
     if entry.record.tainted:
         return build_warning_response("the namespace will be erased as soon as its leases are revoked")
