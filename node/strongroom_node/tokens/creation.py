@@ -362,6 +362,16 @@ def _resolve_role_policies(token_request: TokenRequest, parent: TokenEntry, role
     return policies
 
 
+def is_policy_permitted(role: TokenRole, name: str) -> bool:
+    """Return whether a role's policy lists let a token have a policy."""
+    if name in role.disallowed_policies or matches_any(name, role.disallowed_policies_glob):
+        return False
+    if not (role.allowed_policies or role.allowed_policies_glob):
+        return True
+    allowed_policies = sanitize_policies(role.allowed_policies, add_default=False)
+    return name in allowed_policies or matches_any(name, deduplicate_names(role.allowed_policies_glob))
+
+
 def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, token_type: str) -> None:
     for name in policies:
         if name in NON_ASSIGNABLE_POLICIES:

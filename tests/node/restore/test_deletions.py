@@ -65,6 +65,23 @@ async def test_tokens_stay_ended_and_only_a_role_keeps_its_leases(may_remove, no
     await wait_until(lambda: bool(accounts.existing) == (kind == "role"))
 
 
+@pytest.mark.parametrize("path", ["auth/approle/role/a", "sys/auth/approle", "sys/trash/auth/approle"])
+async def test_role_or_auth_method_that_returns_revives_no_batch_token(node, path):
+    async def log_in():
+        return (await node.write("auth/approle/login", role_id="a")).auth.client_token
+
+    await node.write("sys/auth/approle", type="approle")
+    fields = {"role_id": "a", "bind_secret_id": False, "token_bound_cidrs": "0.0.0.0/0", "token_type": "batch"}
+    await node.write("auth/approle/role/a", **fields)
+    former = await log_in()
+    archive = await node.save()
+    if "trash" in path:
+        await node.delete("sys/auth/approle")
+    await node.delete(path)
+    await node.restore(archive)
+    assert [await node.accepts(token) for token in (former, await log_in())] == [False, True]
+
+
 async def test_leases_of_a_role_survive_a_restore_in_the_middle_of_the_removal(may_remove, root_node):
     node = root_node
     await node.write("sys/mounts/accounts", type="accounts")

@@ -459,6 +459,13 @@ async def test_mapped_user_who_loses_a_policy_loses_their_tokens(logins, method,
     [
         ("role", {"token_policies": "wiki"}, False),
         ("role", {"token_policies": "ALL,wiki", "token_ttl": 60}, True),
+        ("token role", {"allowed_policies": "wiki"}, False),
+        ("token role", {"allowed_policies": "", "allowed_policies_glob": "w*"}, False),
+        ("token role", {"disallowed_policies": "all"}, False),
+        ("token role", {"disallowed_policies_glob": "a*"}, False),
+        ("token role", {"allowed_policies": "all,wiki", "disallowed_policies": "default"}, True),
+        ("token role", {"allowed_policies": "", "allowed_policies_glob": "a*"}, True),
+        ("token role", {"allowed_policies": ""}, True),
     ],
 )
 async def test_token_is_not_renewed_with_a_policy_that_its_role_has_lost(logins, kind, fields, is_renewed):
