@@ -22,6 +22,25 @@ LITERAL_STAR: Final = Difference(
     handback=NO_EFFECT,
 )
 
+NESTED_RESTRICTION: Final = Difference(
+    request="Reading `kv/a/prod/db` with `read` on `kv/*` and a `deny` on `kv/+/prod/*`; likewise a constraint",
+    strongroom="Rejected",
+    vault="Accepted: the rule with fewer `+` wins",
+    openbao="Accepted",
+    takeover=Effect(Action.REPORT, "these restrictions lost to a wider grant in {product}, and now apply: {rules}"),
+    handback=Effect(Action.CONSENT, "in {product}, these restrictions lose to a wider grant: {rules}", "nested"),
+)
+
+OVERRIDDEN_RESTRICTION: Final = Difference(
+    request="Write a policy with a grant of `kv/a/*` and a `deny` on `kv/+/hr/*`, but no rule for `kv/a/hr/*`; or with"
+    " a `deny` on `secret/data/hr/` without `*`",
+    strongroom="Rejected. A stored policy keeps working",
+    vault="Accepted, and the secrets stay readable",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+
 INVALID_CONDITION: Final = Difference(
     request="Write a policy with an invalid `control_group`, `mfa_methods` or `subscribe_event_types`",
     strongroom="Rejected. In a stored policy, the rule fails closed",

@@ -10,7 +10,8 @@ An ACL does no I/O. It is built once and checked many times. The deciding rule i
   from step 2; otherwise the rule for the path with the slash applies. A deny rule wins if it is at least as specific as
   the other rule.
 
-Only that rule applies. Rules with the same pattern in several policies are merged beforehand (deny wins).
+Only that rule applies, except that a restriction wholly inside it narrows it (`patterns/nesting.py`). Rules with the
+same pattern in several policies are merged beforehand (deny wins).
 
 Conditions (control groups and MFA methods) are the exception. For them, the deciding rule is looked up in each policy
 separately, without its deny rules, and the conditions of all those rules apply. Adding a policy or a deny rule
@@ -33,7 +34,8 @@ from strongroom_node.policy.limits import (
     describe_excess,
     describe_memory_excess,
 )
-from strongroom_node.policy.patterns.matching import EXACT
+from strongroom_node.policy.patterns.matching import EXACT, is_inside
+from strongroom_node.policy.patterns.nesting import NESTED_RESTRICTIONS_MAX, NestedRule, narrow_permission
 from strongroom_node.policy.patterns.segments import RuleMatch
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import ControlGroup, Policy, ResolvedRule
@@ -93,6 +95,8 @@ class ACL:
         "_own_exact",
         "_own_wildcards",
         "_recent_conditions",
+        "_restriction_literals",
+        "_segment_indexes",
         "_shared",
         "counts",
         "expires_at",
@@ -126,6 +130,10 @@ class ACL:
         self._recent_conditions: dict[tuple[Operation, str], list[tuple[str, Permission]]] = {}
         self._binding_acls = {policy: acl for policy, acl in conditional.items() if acl._has_binding_denials()}  # noqa: SLF001
         self._can_use_fast_path = not (denials or conditional)
+        self._segment_indexes = tuple(table.segments for table in (own, shared) if table.segments is not None)
+        self._restriction_literals = (
+            ("",) if denials else tuple(each for index in self._segment_indexes for each in index.restriction_literals)
+        )
         self._own_wildcards = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
         self._canonical_acls: dict[PathCanonicalizer, ACL] = {}
@@ -227,7 +235,7 @@ class ACL:
                 )
                 return self.add_conditions(decision, operation, path) if decision.is_granted else decision
         elif permission is None and (entry := self._match_wildcard(path)) is not None:
-            permission = entry[1]
+            permission = self._narrow(entry, path) if self._restriction_literals else entry[1]
         if permission is None:
             return _HELP_DECISION if operation is Operation.HELP else _NOT_ALLOWED
         cached_decision = permission.decisions.get(operation)
@@ -284,6 +292,8 @@ class ACL:
                 entry = _choose_list_rule(*entries) if len(entries) > 1 else entries[0]
                 if entry is not None and any(entry is match for match in matches):
                     yield policy, entry[1]
+                if entry is not None and acl._restriction_literals:  # noqa: SLF001 -- same class
+                    yield from ((policy, rule.applied) for rule in acl._find_nested(entry, path))  # noqa: SLF001
 
     def list_conditional_patterns(self) -> list[tuple[str, str]]:
         """Return the policy name and the pattern of each rule that has conditions."""
@@ -300,7 +310,40 @@ class ACL:
         entry = self._match_rule(path)
         if operation in LISTS and path.endswith("/"):
             entry = _choose_list_rule(entry, self._match_rule(path[:-1]))
-        return None if entry is None else entry[1]
+        return None if entry is None else self._narrow(entry, path)
+
+    def _narrow(self, entry: RuleMatch, path: str) -> Permission:
+        for literal in self._restriction_literals:
+            if literal in path:
+                nested_rules = self._find_nested(entry, path) if entry[1].grants else None
+                return narrow_permission(entry[1], nested_rules) if nested_rules else entry[1]
+        return entry[1]
+
+    def _find_nested(self, entry: RuleMatch, path: str) -> list[NestedRule]:
+        """Return the restrictions that match a path, and lie inside the rule that decides it."""
+        if entry[0] is EXACT:
+            return []
+        outer = entry[1].pattern
+        segments = path.split("/")
+        restrictions: dict[str, RuleMatch] = {}
+        for index in self._segment_indexes:  # `own` comes first, because its rules include those of `shared`
+            for match in index.iter_restrictions_inside(segments, outer):
+                if match[0] < entry[0]:
+                    restrictions.setdefault(match[1].pattern, match)
+                if len(restrictions) > NESTED_RESTRICTIONS_MAX:
+                    denial = Permission(match[1].pattern, capability.DENY, is_binding_denial=True)
+                    return [NestedRule(denial, denial)]
+        for wildcard_denial in self._denials:
+            if (priority := wildcard_denial.match_priority(path)) is not None:
+                pattern = priority[-1].decode() + "*" * wildcard_denial.pattern.endswith("*")
+                if is_inside(pattern, outer):
+                    restrictions[pattern] = priority, wildcard_denial.permission
+        nested_rules = []
+        for pattern, match in restrictions.items():
+            inner = (index.match_inside(segments, pattern) for index in self._segment_indexes)
+            applied = max([match, *filter(None, inner)], key=lambda each: each[0])
+            nested_rules.append(NestedRule(match[1], applied[1]))
+        return nested_rules
 
     def find_expiry(self, operation: Operation, path: str) -> float:
         """Return the earliest Unix time at which an expiry can deny a request that is allowed now, or infinity."""

@@ -113,6 +113,7 @@ def explain(
         reason = Reason.MISSING_CAPABILITY if missing else Reason.CONSTRAINT
     is_fixable = reason in {Reason.NO_RULE, Reason.MISSING_CAPABILITY} and violation is None
     is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # a new rule may skip approval or MFA
+    is_fixable &= permission is None or not permission.nested  # or lift a constraint
     condition_rules = _select_condition_rules(canonical_acl, query, matching_rules)
     for equivalent in query.equivalents:
         condition_rules += explain(policies, equivalent, identity, now, acl).condition_rules
@@ -156,7 +157,7 @@ def _find_violation(permission: Permission, query: Query) -> Violation | None:
 
 def _is_deciding(resolved: ResolvedRule, permission: Permission | None) -> bool:
     _, pattern, rule = resolved
-    if permission is None or pattern != permission.pattern:
+    if permission is None or all(pattern != each.pattern for each in (permission, *permission.nested)):
         return False
     return bool(rule.capabilities & capability.DENY) == bool(permission.bits & capability.DENY)
 
@@ -210,6 +211,8 @@ def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiri
         return text
     if not (bits | list_permission.bits) & (capability.LIST | capability.SCAN):
         return text
+    if list_permission.nested:  # no single rule has the constraints of both
+        return ""
     return (
         text
         + "\n"

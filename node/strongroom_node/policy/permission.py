@@ -52,7 +52,7 @@ class Decision:
     mfa_namespaces: tuple[Namespace, ...] = ()
     """The namespace of the policy of each MFA method; empty if all belong to the token's own namespace."""
     list_filters: tuple[ListFilter, ...] = ()
-    """For LIST and SCAN: the filters that each key of the response must pass, at most one from each namespace."""
+    """For LIST and SCAN: the filters that each key of the response must pass."""
 
     @property
     def is_conditional(self) -> bool:
@@ -112,6 +112,18 @@ class Permission:
     """The capabilities of the rules that never expire."""
     expires_at: float = math.inf
     """Unix time at which the first of the other rules expires."""
+    nested: tuple[Permission, ...] = ()
+    """The rules inside this one whose constraints apply to a path too. See `narrow_permission`."""
+
+    @property
+    def has_constraints(self) -> bool:
+        """Return whether a constraint applies to any operation."""
+        return self.is_constrained(Operation.UPDATE) or self.is_constrained(Operation.LIST)
+
+    @property
+    def is_restricting(self) -> bool:
+        """Return whether the rule denies, or has conditions or constraints."""
+        return bool(self.bits & capability.DENY or self.control_groups or self.mfa_methods or self.has_constraints)
 
     def copy(self) -> Permission:
         """Return a copy into which more rules can be merged."""
@@ -183,6 +195,8 @@ class Permission:
         """Return whether a wrapping, parameter or pagination constraint applies to an operation."""
         if self.min_wrapping_ttl or self.max_wrapping_ttl:
             return True
+        if self.nested and any(each.is_constrained(operation) for each in self.nested):
+            return True
         if operation in _PAGED_OPERATIONS:
             return bool(self.page_limit or self.list_filter)
         return operation in _OPERATIONS_WITH_PARAMETERS and bool(
@@ -190,10 +204,12 @@ class Permission:
         )
 
     def _build_decision(self, operation: Operation, *, allowed: bool) -> Decision:
-        list_filter = self.list_filter if allowed and operation in _PAGED_OPERATIONS else None
+        list_filters: tuple[ListFilter, ...] = ()
+        if allowed and operation in _PAGED_OPERATIONS:
+            list_filters = tuple(dict.fromkeys(each.list_filter for each in (self, *self.nested) if each.list_filter))
         return Decision(
-            allowed and list_filter is None,
-            list_filters=() if list_filter is None else (list_filter,),
+            allowed and not list_filters,
+            list_filters=list_filters,
             sudo=bool(self.bits & capability.SUDO),
             capability_bits=self.bits,
             granting_policies=self.grants.get(capability.REQUIRED[operation], ()),
@@ -226,6 +242,9 @@ class Permission:
         fields: Mapping[str, Field],
     ) -> Violation | None:
         """Return the first wrapping, parameter or pagination constraint that a request violates."""
+        for permission in self.nested:
+            if violation := permission.find_violation(operation, data, wrap_ttl, is_wrapping_requested, fields):
+                return violation
         if self.min_wrapping_ttl and (not is_wrapping_requested or wrap_ttl < self.min_wrapping_ttl):
             return Violation("min_wrapping_ttl")
         if self.max_wrapping_ttl and (not is_wrapping_requested or wrap_ttl > self.max_wrapping_ttl):

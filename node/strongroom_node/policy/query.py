@@ -155,6 +155,7 @@ def check_equivalents(acl: ACL, query: Query, operation: Operation) -> Iterator[
         is_blocking = _is_inherited_deny(acl, query, permission)
         # The pattern alone does not identify a rule, because a guest has rules in several namespaces.
         is_own_rule = permission is not None and (permission.pattern, permission.bits) == (own.pattern, own.bits)
+        is_own_rule &= permission is not None and all(each in own.nested for each in permission.nested)
         is_own_rule &= query.needs_sudo >= equivalent.needs_sudo and query.parameters == equivalent.parameters
         if needs_grants and not (is_own_rule and (operation in LISTS or equivalent.operations[0] not in LISTS)):
             decision = decide(acl, equivalent, equivalent.operations[0])

@@ -101,6 +101,12 @@ class PathRule:
         return self.control_group is not None or bool(self.mfa_methods) or self.is_binding_denial
 
     @property
+    def has_constraints(self) -> bool:
+        """Return whether the rule limits parameters, wrapping or listings."""
+        limits = (self.min_wrapping_ttl, self.max_wrapping_ttl, self.page_limit, self.list_filter)
+        return any((*limits, self.allowed_parameters, self.denied_parameters, self.required_parameters))
+
+    @property
     def is_restriction(self) -> bool:
         """Return whether the rule also restricts what other policies grant: it denies, or has conditions."""
         return bool(self.capabilities & DENY) or self.has_conditions

@@ -35,7 +35,6 @@ class RuleTable:
         "_patterns",
         "_prefix_rules",
         "_prefixes",
-        "_segments",
         "canonical_tables",
         "conditional",
         "exact",
@@ -44,6 +43,7 @@ class RuleTable:
         "has_conditions",
         "has_denials",
         "rules",
+        "segments",
         "size_bytes",
     )
 
@@ -88,11 +88,11 @@ class RuleTable:
         self._prefixes = sorted(prefixes)
         self._prefix_rules = [(compute_priority(f"{path}*"), prefixes[path]) for path in self._prefixes]
         self._parent_indexes = _find_parent_prefixes(self._prefixes)
-        self._segments = SegmentRules(segments) if segments else None
+        self.segments = SegmentRules(segments) if segments else None
         self.size_bytes = _TABLE_BYTES + _RULE_BYTES * len(self.rules)
         """The estimated memory of the table, without `canonical_tables` and the parsed policies."""
         self.size_bytes += sum(permission.estimate_bytes() for permission in self._patterns.values())
-        self.size_bytes += 0 if self._segments is None else self._segments.size_bytes
+        self.size_bytes += 0 if self.segments is None else self.segments.size_bytes
 
     def compile_conditional_tables(self, policies: Collection[str], base: RuleTable | None = None) -> RuleTable:
         """Compile a separate table for each of these policies that has rules here, and return this table.
@@ -124,7 +124,7 @@ class RuleTable:
     def match_wildcard(self, path: str) -> RuleMatch | None:
         """Return the matching wildcard rule with the highest priority."""
         index = self._find_longest_prefix(path)
-        segment_match = None if self._segments is None else self._segments.match(path)
+        segment_match = None if self.segments is None else self.segments.match(path)
         if index < 0:
             return segment_match
         prefix_match = self._prefix_rules[index]
@@ -156,7 +156,7 @@ class RuleTable:
         prefix_count = len(_select_by_prefix(self._prefixes, prefix))
         if any(permission.grants for _, permission in self._prefix_rules[start : start + prefix_count]):
             return True
-        return self._segments is not None and self._segments.grants_below(prefix)
+        return self.segments is not None and self.segments.grants_below(prefix)
 
     def has_same_rules_for_children(self, folder: str) -> bool:
         """Return True only if every name directly in a folder, given with its slash, matches the same rules."""
@@ -164,7 +164,7 @@ class RuleTable:
             index = bisect_right(patterns, folder)
             if index < len(patterns) and patterns[index].startswith(folder):
                 return False
-        return self._segments is None or self._segments.has_same_rules_for_children(folder)
+        return self.segments is None or self.segments.has_same_rules_for_children(folder)
 
     def may_grant_below(self, prefix: str) -> bool:
         """Return False only if no rule grants anything at or below a folder, given with its trailing slash."""

@@ -74,7 +74,7 @@ def list_expected_entries(kind, method, path):
 def is_covered(report, kind, names, request, is_allowed):
     consents, texts = list_expected_entries(kind, *request[:2])
     if is_allowed:
-        paths = {f"{PREFIX}{name}/{consent}" for name in names for consent in consents}
+        paths = {f"{PREFIX}{name}/{consent}" for name in names for consent in (*consents, "nested")}
         return any(entry["path"] in paths for entry in report["omitted"])
     paths = {PREFIX + name for name in ("", *names)}
     return any(text in entry["reason"] for entry in report["changed"] if entry["path"] in paths for text in texts)

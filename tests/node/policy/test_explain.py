@@ -59,6 +59,9 @@ def test_suggested_rule_allows_the_request_and_changes_no_other_decision():
         if explanation.is_allowed or explanation.reason is Reason.EXPLICIT_DENY or explanation.violation:
             assert not explanation.suggested_rule
             continue
+        permissions = (before.find_permission(operation, path), before.find_permission(Operation.LIST, bare + "/"))
+        if not explanation.suggested_rule and any(each and each.nested for each in permissions):
+            continue  # an exact rule would lift a nested constraint
         suggestions += 1
         after = compile_policies([*policies, parse_policy("fix", explanation.suggested_rule)], identity=ANN)
         assert is_allowed(after, query, operation), explanation

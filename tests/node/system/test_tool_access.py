@@ -12,7 +12,7 @@ import pytest
 from support.harness.audit import run_audited_node, wait_for_entries
 from support.harness.kv_tools import dump_folder, put
 from support.harness.namespaces import create_namespaces
-from support.harness.node import running_node
+from support.harness.node import running_node, store_policy
 from support.suites.acl_oracle import oracle_deciding_pattern
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
@@ -73,7 +73,7 @@ class Case:
 
     async def set_policy(self, policy):
         self.policy = policy
-        await self.node.policy("generated", policy)
+        await store_policy(self.node.core.components, "generated", policy)
 
     async def send(self, operation, path, /, **data):
         """Return the response's data, which is empty if nothing was found or done, or None if it was not run."""

@@ -32,6 +32,16 @@ def prepare_acl_literal_star(_source):
     return observe_post(PREFIX + "acl-star", policy=rule("kv/*", "read") + rule("kv/*/db", "deny"))
 
 
+@probe(policies.NESTED_RESTRICTION, PREFIX + "acl-nested")
+def prepare_acl_nested_restriction(source):
+    return probe_kv(source, "acl-nested", rule("@/*", "read") + rule("@/+/b*", "deny"), "GET", "@/a/b")
+
+
+@probe(policies.OVERRIDDEN_RESTRICTION)
+def prepare_acl_overridden_restriction(_source):
+    return observe_post(PREFIX + "acl-overridden", policy=rule("kv/a/*", "read") + rule("kv/+/hr/*", "deny"))
+
+
 @probe(policies.PASSWORD_POLICY_KEY)
 def prepare_password_policy_key(_source):
     text = 'length = 8\nrule "charset" {\n charset = "abc1"\n min_chars = 4\n}'

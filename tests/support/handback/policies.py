@@ -5,6 +5,9 @@ import random
 from dataclasses import dataclass
 from itertools import product
 
+from strongroom_node.policy.mistakes.overlaps import list_overridden_restrictions
+from strongroom_node.policy.parse import parse_policy
+
 TEAM = "{{identity.entity.metadata.team}}"
 MFA = 'mfa_methods = ["m"]'
 
@@ -81,7 +84,12 @@ def generate_policy_set(seed):
     kind = list(_GENERATORS)[seed % len(_GENERATORS)]
     name = f"g{seed}x"
     generate_rule, writes, requests = _GENERATORS[kind](name, generator)
-    texts = {f"{name}-{each}": "".join(generate_rule() for _ in range(generator.randint(1, 3))) for each in "ab"}
+
+    def generate_text():
+        text = "".join(generate_rule() for _ in range(generator.randint(1, 3)))
+        return generate_text() if list_overridden_restrictions(parse_policy("", text).rules) else text
+
+    texts = {f"{name}-{each}": generate_text() for each in "ab"}
     return PolicySet(kind, texts, writes, requests)
 
 

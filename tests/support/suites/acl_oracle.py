@@ -45,8 +45,8 @@ def oracle_closest(patterns, path):
     return max(((oracle_priority(p, bool(exact)), p) for p in matches), default=None)
 
 
-def oracle_deciding_pattern(rules, path, is_list):
-    """Return the pattern whose rules decide, or None. `rules` is a list of (pattern, set of capability names)."""
+def oracle_ranked_pattern(rules, path, is_list):
+    """Return the pattern that ranks highest, or None. `rules` is a list of (pattern, set of capability names)."""
     patterns, denied = [p for p, _ in rules], {p for p, names in rules if "deny" in names}
     slashed, bare = oracle_closest(patterns, path), None
     if is_list and path.endswith("/"):
@@ -60,7 +60,34 @@ def oracle_deciding_pattern(rules, path, is_list):
     return slashed[1]
 
 
+def oracle_is_inside(inner, outer):
+    """Return whether `outer` matches the shortest path of `inner`, and a longer one, with names that no rule has."""
+    path = "/".join("?" if part == "+" else part for part in inner.split("/"))
+    examples = [path[:-1] + "?", path[:-1] + "?/?"] if inner.endswith("*") else [path]
+    return all(oracle_closest([outer], each) for each in examples)
+
+
+def oracle_decide(rules, path, is_list):
+    """Return the deciding pattern and its capabilities. A `deny` inside the highest-ranking grant applies too."""
+
+    def merge(wanted):
+        return set().union(*[caps for p, caps in rules if p == wanted])
+
+    pattern = oracle_ranked_pattern(rules, path, is_list)
+    names = merge(pattern)
+    for denial, caps in rules if names and "deny" not in names else ():
+        if "deny" in caps and oracle_matches(denial, path) and oracle_is_inside(denial, pattern):
+            exception = merge(oracle_closest([p for p, _ in rules if oracle_is_inside(p, denial)], path)[1])
+            names &= exception
+            if "deny" in exception or not names:
+                return denial, {"deny"}
+    return pattern, names
+
+
+def oracle_deciding_pattern(rules, path, is_list):
+    return oracle_decide(rules, path, is_list)[0]
+
+
 def oracle_capabilities(rules, path, is_list=True):
-    pattern = oracle_deciding_pattern(rules, path, is_list)
-    names = set().union(*[caps for p, caps in rules if p == pattern]) if pattern is not None else set()
+    names = oracle_decide(rules, path, is_list)[1]
     return ["deny"] if "deny" in names or not names else sorted(names)

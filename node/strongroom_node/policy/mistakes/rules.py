@@ -6,6 +6,7 @@ from collections.abc import Collection
 from typing import Final
 
 from strongroom_node.policy.mistakes.kv_paths import find_misplaced_rules
+from strongroom_node.policy.mistakes.overlaps import list_overridden_restrictions
 from strongroom_node.policy.rules import PathRule, Policy
 
 _FALSE_WILDCARD: Final = re.compile(r"\*(?!\Z)|(?<![^/._-])\+(?=[._-])|(?<=[._-])\+(?![^/])")
@@ -17,14 +18,29 @@ _WILDCARD_HOST: Final = re.compile(r"(?<![^/])\*(?=\.(?:[\w-]++\.|\{\{))")
 _EVENTS_PATH: Final = "sys/events/subscribe/"
 """Its requests have the event type's `*` in their path."""
 
+_SECRET_ROUTE: Final = re.compile(r"/(?=(?:data|delete|destroy|subkeys|undelete)/)")
+"""The end of a KV version 2 mount's path, before a route that takes only a secret and cannot list a folder."""
+
 
 def list_policy_mistakes(policy: Policy, kv_mounts: Collection[str]) -> list[str]:
-    """Describe each invalid condition, and each restriction whose path has a false wildcard or lacks `data/`."""
+    """Describe each invalid condition, and each restriction that matches nothing or loses to a grant."""
     ineffective_rules = (rule for rule in policy.rules if _is_restricting(rule) and _has_false_wildcard(rule.path))
     mistakes = [*policy.invalid_conditions, *map(_describe_false_wildcard, ineffective_rules)]
-    if kv_mounts and any(map(_is_restricting, policy.rules)):
-        mistakes += [rule.message for rule in find_misplaced_rules(policy.text, kv_mounts) if rule.loses_restriction]
-    return mistakes
+    return mistakes + list_kv_mistakes(policy, kv_mounts) + list_overridden_restrictions(policy.rules)
+
+
+def list_kv_mistakes(policy: Policy, kv_mounts: Collection[str]) -> list[str]:
+    """Describe each restriction that matches no secret of a KV version 2 mount, for lack of `data/` or of a `*`."""
+    paths = dict.fromkeys(rule.path for rule in policy.rules if _is_restricting(rule))
+    if not (kv_mounts and paths):
+        return []
+    mistakes = [rule.message for rule in find_misplaced_rules(policy.text, kv_mounts) if rule.loses_restriction]
+    return mistakes + [
+        f'path "{path}" restricts no secret in that folder: write "{path}*"'
+        for path in paths
+        if path.endswith("/") and f"{path}*" not in paths
+        if any(path[: slash.end()] in kv_mounts for slash in _SECRET_ROUTE.finditer(path))
+    ]
 
 
 def _has_false_wildcard(path: str) -> bool:
@@ -33,9 +49,7 @@ def _has_false_wildcard(path: str) -> bool:
 
 def _is_restricting(rule: PathRule) -> bool:
     """Return whether a caller could do more without the rule. Any other rule that matches nothing only denies."""
-    limits = (rule.min_wrapping_ttl, rule.max_wrapping_ttl, rule.page_limit, rule.list_filter)
-    constraints = (rule.allowed_parameters, rule.denied_parameters, rule.required_parameters)
-    return rule.is_restriction or any(limits) or any(constraints)
+    return rule.is_restriction or rule.has_constraints
 
 
 def _describe_false_wildcard(rule: PathRule) -> str:

@@ -40,3 +40,27 @@ def is_match(pattern: str, path: str, segments: list[str]) -> bool:
     if is_prefix:
         return segments[len(parts)].startswith(last[:-1])
     return len(segments) == len(parts) + 1 and last in ("+", segments[-1])
+
+
+def is_inside(inner: str, outer: str) -> bool:
+    """Return whether the pattern `outer` matches every path that the pattern `inner` matches."""
+    if inner.endswith("*") and not outer.endswith("*"):
+        return False
+    return is_match(outer, inner, inner.split("/"))  # only a wildcard matches the text of a wildcard
+
+
+def intersect_patterns(first: str, second: str) -> tuple[str, bool] | None:
+    """Return a pattern of paths that both match, and whether it covers them all. Return None if there are none.
+
+    No pattern narrows a `+` to the names with a prefix, so `a*` and `+/b` give only `a/b`.
+    """
+    shorter, longer = sorted((first, second), key=lambda each: (each.count("/"), not each.endswith("*"), len(each)))
+    segments = longer.split("/")
+    is_complete = True
+    for index, part in enumerate(shorter.split("/")):
+        if segments[index] == "+" and part != "*":
+            is_glob = index == shorter.count("/") and part.endswith("*")
+            segments[index] = part[:-1] if is_glob else part
+            is_complete &= not is_glob
+    common = "/".join(segments)
+    return (common, is_complete) if is_inside(common, first) and is_inside(common, second) else None

@@ -5,7 +5,7 @@ its cost does not depend on how many rules match. A trie would visit every match
 thousands.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from strongroom_node.policy.patterns.matching import Priority, compute_priority
@@ -19,6 +19,9 @@ RULES_PER_BLOCK_MAX: Final = 4096
 
 A block's memory grows quadratically with its rules, because each distinct segment has a bitset with one bit per rule.
 """
+
+_LITERALS_MAX: Final = 16
+"""Searching a path for this many texts costs less than one lookup in the index."""
 
 _LEVEL_BYTES: Final = 300
 _SEGMENT_BYTES: Final = 200
@@ -65,13 +68,14 @@ class _Level:
 class _Block:
     """Up to `RULES_PER_BLOCK_MAX` rules. A higher bit means a higher priority."""
 
-    __slots__ = ("_all_rules", "_entries", "_granting_rules", "levels")
+    __slots__ = ("_all_rules", "_entries", "_granting_rules", "levels", "restricting_rules")
 
     def __init__(self, rules: list[_Rule]) -> None:
         rules = sorted(rules, key=lambda rule: rule.entry[0])
         self._entries = [rule.entry for rule in rules]
         self._all_rules = (1 << len(rules)) - 1
         self._granting_rules = 0
+        self.restricting_rules = 0
         self.levels = [_Level() for _ in range(max(len(rule.segments) for rule in rules) + 1)]
         for rule_index, rule in enumerate(rules):
             self._add_rule(rule, 1 << rule_index)
@@ -82,6 +86,8 @@ class _Block:
     def _add_rule(self, rule: _Rule, bit: int) -> None:
         if rule.entry[1].grants:
             self._granting_rules |= bit
+        if rule.entry[1].is_restricting:
+            self.restricting_rules |= bit
         for level, segment in zip(self.levels, rule.segments, strict=False):
             if segment == "+":
                 level.wildcards |= bit
@@ -113,6 +119,27 @@ class _Block:
             matched |= candidates & self.levels[len(segments)].terminal
         return self._entries[matched.bit_length() - 1] if matched else None
 
+    def iter_inside(self, segments: list[str], outer: str, *, is_restricting: bool) -> Iterator[RuleMatch]:
+        candidates, matched = self._match_segments(segments)
+        if candidates:
+            matched |= candidates & self.levels[len(segments)].terminal
+        if is_restricting:
+            matched &= self.restricting_rules
+        if not matched:
+            return
+        # Both patterns match the path, so a rule is inside unless it has a wider wildcard at some position.
+        parts = outer.split("/")
+        tail = parts.pop()[:-1] if outer.endswith("*") else ""
+        for level, part, segment in zip(self.levels, parts, segments, strict=False):
+            matched &= ~(level.match_tails(segment) | (0 if part == "+" else level.wildcards))
+        if tail and len(parts) < len(self.levels):
+            level = self.levels[len(parts)]
+            matched &= ~(level.match_tails(tail[:-1]) | level.wildcards)
+        while matched:
+            index = matched.bit_length() - 1
+            yield self._entries[index]
+            matched ^= 1 << index
+
     def has_same_rules_for_children(self, segments: list[str]) -> bool:
         candidates, _ = self._match_segments(segments)
         return not candidates or not candidates & self.levels[len(segments)].non_uniform
@@ -125,7 +152,7 @@ class _Block:
 class SegmentRules:
     """An index of all rules with `+` in one rule table."""
 
-    __slots__ = ("_blocks", "_first_segments", "size_bytes")
+    __slots__ = ("_blocks", "_first_segments", "restriction_literals", "size_bytes")
 
     def __init__(self, permissions: Mapping[str, Permission]) -> None:
         # Rules of similar length share a block, so that a few long rules do not make every block deep.
@@ -135,6 +162,11 @@ class SegmentRules:
         self._blocks = [
             _Block(rules[start : start + RULES_PER_BLOCK_MAX]) for start in range(0, len(rules), RULES_PER_BLOCK_MAX)
         ]
+        literals = {
+            each.removesuffix("*").rpartition("+")[2] for each in permissions if permissions[each].is_restricting
+        }
+        self.restriction_literals = tuple(literals) if len(literals) <= _LITERALS_MAX else ("",)
+        """A path that a restricting rule matches contains one of these. That check spares most requests a lookup."""
         first_segments = {rule.segments[0] for rule in rules}
         self._first_segments = None if "+" in first_segments else first_segments
         self.size_bytes = sum(level.estimate_bytes() for block in self._blocks for level in block.levels)
@@ -150,6 +182,16 @@ class SegmentRules:
             if entry is not None and (best is None or entry[0] > best[0]):
                 best = entry
         return best
+
+    def iter_restrictions_inside(self, segments: list[str], outer: str) -> Iterator[RuleMatch]:
+        """Yield the restricting rules that match a path and lie inside `outer`, a pattern that matches it too."""
+        for block in self._blocks:
+            yield from block.iter_inside(segments, outer, is_restricting=True)
+
+    def match_inside(self, segments: list[str], outer: str) -> RuleMatch | None:
+        """Return the rule with the highest priority that matches a path and lies inside `outer`."""
+        entries = (next(block.iter_inside(segments, outer, is_restricting=False), None) for block in self._blocks)
+        return max(filter(None, entries), key=lambda entry: entry[0], default=None)
 
     def has_same_rules_for_children(self, prefix: str) -> bool:
         """Return whether all direct children of a path prefix, given with its trailing slash, match the same rules."""

@@ -247,6 +247,15 @@ AUDIT_DEVICE_MISSING: Final = ProblemType(
     delay_seconds=10,
 )
 
+RESTRICTION_NESTED: Final = ProblemType(
+    "restriction_nested",
+    "note",
+    "{subject} has a restriction that applies here, but lost to a wider grant in Vault and up to release 0.10.0",
+    'Nothing, if the rule is intended. Otherwise read it with "strongroom read PATH" (needs read on PATH), and write'
+    " the policy without it.",
+    None,
+)
+
 RECORD_REJECTED: Final = ProblemType(
     "record_rejected",
     "note",

@@ -26,6 +26,7 @@ from strongroom_node.problems.problem import Problem, format_period
 from strongroom_node.problems.trends import HOUR_SECONDS, compute_warning_seconds
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.problems import public_certificates
+from strongroom_node.runtime.problems.nested_restrictions import find_nested_restrictions
 from strongroom_node.runtime.problems.rejected_records import find_rejected_records
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
@@ -59,6 +60,8 @@ class _NamespaceResult:
     problems: list[Problem] = field(default_factory=list)
     notes: dict[str, Problem] | None = None
     """The rejected records among `problems`, or None if the scan failed."""
+    nested_restrictions: tuple[int, list[Problem]] | None = None
+    """The generation of the policies, and those notes among `problems`."""
 
 
 class NamespaceScan:
@@ -174,6 +177,12 @@ class NamespaceScan:
                 scope, table, path, offload, previous.notes if previous else None
             )
             result.problems += result.notes.values()
+            generation = scope.generation("policy")
+            nested = previous.nested_restrictions if previous else None
+            if nested is None or (nested[1] and nested[0] != generation):  # a new policy waits for the hourly scan
+                nested = generation, await find_nested_restrictions(scope, path, offload)
+            result.nested_restrictions = nested
+            result.problems += nested[1]
         except Exception as error:  # noqa: BLE001 -- a supervisor: one namespace must not hide the others
             result.write_count = None
             result.problems.append(nodes.NOT_CHECKED.report(type(error).__name__, mount=path, subject="the mounts"))

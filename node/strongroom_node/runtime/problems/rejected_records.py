@@ -21,7 +21,7 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_storage.codec import unpack
 from strongroom_storage.scope import Scope
 
-_SUSPECT_TEXT: Final = re.compile(r"deny|_parameters|_ttl|_limit|_filter|control_group|mfa_methods|_event_types")
+RESTRICTING_TEXT: Final = re.compile(r"deny|_parameters|_ttl|_limit|_filter|control_group|mfa_methods|_event_types")
 """Only a restriction can be a mistake. Most policies have none, and need not be parsed."""
 
 
@@ -73,16 +73,19 @@ async def _iter_policy_mistakes(
     scope: Scope, kv_mounts: set[str], offload: Offload, selected_paths: set[str] | None
 ) -> AsyncIterator[tuple[str, str]]:
     """Yield the path below `sys/` and the first mistake of each such policy."""
-    async for name, text in _iter_texts(scope, ACL_PREFIX, _select_below(selected_paths, "sys/policies/acl/")):
-        if _SUSPECT_TEXT.search(text) and (mistakes := await offload(partial(_list_mistakes, name, text, kv_mounts))):
+    async for name, text in iter_policy_texts(scope, ACL_PREFIX, _select_below(selected_paths, "sys/policies/acl/")):
+        if RESTRICTING_TEXT.search(text) and (
+            mistakes := await offload(partial(_list_mistakes, name, text, kv_mounts))
+        ):
             yield f"policies/acl/{name}", mistakes[0]
     names = _select_below(selected_paths, "sys/policies/password/")
-    async for name, text in _iter_texts(scope, PASSWORD_PREFIX, names):
+    async for name, text in iter_policy_texts(scope, PASSWORD_PREFIX, names):
         if mistake := await offload(partial(_find_password_mistake, text)):
             yield f"policies/password/{name}", mistake
 
 
-async def _iter_texts(scope: Scope, prefix: str, names: set[str] | None) -> AsyncIterator[tuple[str, str]]:
+async def iter_policy_texts(scope: Scope, prefix: str, names: set[str] | None = None) -> AsyncIterator[tuple[str, str]]:
+    """Yield the name and the text of the named policies below a prefix, or of all."""
     view = scope.view(prefix)
     async for name in iter_time_sliced(view.walk() if names is None else sorted(names)):
         if (record := view.get(name)) is not None:

@@ -29,7 +29,9 @@ class RuleSet:
         any match with it.
         """
         if operation not in LISTS:
-            return self._acl.find_permission(operation, path)
+            path = path.lstrip("/")
+            match = self._table.match_wildcard(path)
+            return self._table.exact.get(path) or (None if match is None else match[1])
         if exact := self._table.exact.get(f"{path}/") or self._table.exact.get(path):
             return exact
         first, second = (f"{path}/", path) if self._product == "OpenBao" else (path, f"{path}/")

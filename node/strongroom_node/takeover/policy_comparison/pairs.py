@@ -13,6 +13,7 @@ from typing import Final
 from strongroom_node.differences import policies as differences
 from strongroom_node.differences.row import Difference
 from strongroom_node.policy import capability
+from strongroom_node.policy.mistakes.nested import describe_nested_restrictions
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import PathRule
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
@@ -75,6 +76,7 @@ class PolicyComparison:
         self._rules_by_policy: dict[str, list[tuple[_SharedRule, PathRule]]] = defaultdict(list)
         self.depends_on_request_spelling = False
         """Whether a grant lacks an unusual spelling there. That holds for most named grants, so it is reported once."""
+        self._nested_restrictions = describe_nested_restrictions(policies)
         shared_rules = self._group_rules(policies)
         self._index = PatternIndex((shared.pattern, shared) for shared in shared_rules)
         self._indexes_by_listing_bits = {
@@ -197,6 +199,8 @@ class PolicyComparison:
     def describe_differences(self, policy: str) -> dict[Difference, str]:
         """Return a policy's differences, each with the rules that cause it. Call this once for each policy."""
         texts: dict[Difference, list[str]] = defaultdict(list)
+        if policy in self._nested_restrictions:
+            texts[differences.NESTED_RESTRICTION].append(self._nested_restrictions[policy])
         for shared, rule in self._rules_by_policy[policy]:
             for difference in shared.conflicts:
                 texts[difference] += self._describe_conflicts(policy, rule, shared, difference)

@@ -7,6 +7,7 @@ import random
 
 import pytest
 from support.harness.kv_tools import create_token, put
+from support.harness.node import store_policy
 from support.suites.acl_oracle import oracle_capabilities, oracle_deciding_pattern
 
 from strongroom_node.sdk.errors import BadRequest
@@ -144,7 +145,8 @@ async def test_search_returns_exactly_the_paths_that_the_token_may_see_under_ran
             pattern = "/".join([start, *generator.choices("ab+", k=generator.randint(0, 2))])
             pattern = (pattern + generator.choice(["", "/", "*", "/*", "/*"])).replace("+*", "*")
             rules[pattern] = {generator.choice(["read", "list", "list", "update", "deny"])}
-        await node.policy("random", "".join(f'path "{p}" {{ capabilities = ["{c}"] }}\n' for p, (c,) in rules.items()))
+        text = "".join(f'path "{p}" {{ capabilities = ["{c}"] }}\n' for p, (c,) in rules.items())
+        await store_policy(node.core.components, "random", text)
         prefixes = ("secret/data/", "secret/metadata/")
         expected = [f"secret/{name}" for name in names if is_visible(rules, prefixes, prefixes[1], name)]
         expected += [f"v1/{name}" for name in names if is_visible(rules, ["v1/"], "v1/", name)]

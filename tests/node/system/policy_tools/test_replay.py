@@ -7,6 +7,8 @@ import pytest
 from support.harness.node import running_node
 from support.harness.usage import create_operator, log_in, pass_time, rule, send
 
+from strongroom_node.policy.mistakes.rules import list_policy_mistakes
+from strongroom_node.policy.parse import parse_policy
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.usage import counting
 from strongroom_node.usage.rollup import DAY, HOUR
@@ -25,7 +27,8 @@ def list_changes(data):
 def generate_policy(generator):
     patterns = ["kv/*", "kv/a/*", "kv/+/x", "kv/b*", "kv/a/x", "kv/b/", "kv/c", "kv/{{identity.entity.name}}/*"]
     capabilities = [["deny"], ["read"], ["list"], ["read", "list"], ["read", "list", "delete"], ["delete"]]
-    return "".join(rule(path, *generator.choice(capabilities)) for path in generator.sample(patterns, 4))
+    text = "".join(rule(path, *generator.choice(capabilities)) for path in generator.sample(patterns, 4))
+    return generate_policy(generator) if list_policy_mistakes(parse_policy("", text), ()) else text
 
 
 @pytest.mark.integration

@@ -105,6 +105,17 @@ def test_denial_that_covers_every_spelling_is_not_reported(paths):
     assert compare("Vault", rule("*", ALL), "".join(rule(path, "deny") for path in paths)) == [{}, {}]
 
 
+@pytest.mark.parametrize("target", ["Vault", "OpenBao"])
+def test_restriction_inside_a_grant_that_outranks_it_is_reported(target):
+    grant = rule("kv/data/*", "read")
+    denial = rule("kv/data/+/prod/*", "deny")
+    text = "kv/data/+/prod/* inside kv/data/*"
+    assert compare(target, grant, denial)[1][rows.NESTED_RESTRICTION] == f"{text} of p0"
+    assert compare(target, grant + denial)[0][rows.NESTED_RESTRICTION] == text
+    for other in (denial + rule("kv/data/*", "deny"), rule("kv/data/+/db", "deny"), rule("kv/+/prod/*", "deny")):
+        assert not any(rows.NESTED_RESTRICTION in each for each in compare(target, grant, other))
+
+
 def test_every_conflict_is_named_but_not_repeated_for_each_policy_with_the_broad_grant():
     narrow = (rule(f"kv/metadata/{number}/*", "read") for number in range(2 * EXAMPLES_MAX))
     first, second, *others = compare("Vault", rule("*", ALL), rule("*", ALL), *narrow)
