@@ -20,25 +20,31 @@ _DEFAULT_TYPES: Final = frozenset({"default-service", "default-batch"})
 
 TOKEN_FIELDS: Final[dict[str, Field]] = {
     "alias_metadata": KeyValue("Custom metadata that each login sets on the caller's entity alias."),
-    "token_bound_cidrs": StringList("Addresses or CIDR blocks from which login and the token's use are allowed."),
+    "token_bound_cidrs": StringList(
+        "Addresses or CIDR blocks from which login and the token's use are allowed.", alias_of=("bound_cidrs",)
+    ),
     "token_explicit_max_ttl": Duration("Hard limit of the token's lifetime, which no later change extends."),
-    "token_max_ttl": Duration("Maximum lifetime of the token, including renewals."),
+    "token_max_ttl": Duration("Maximum lifetime of the token, including renewals.", alias_of=("max_ttl",)),
     "token_no_default_policy": Bool("Do not attach the default policy to the token."),
-    "token_num_uses": Int("Maximum number of uses of the token; 0 means unlimited."),
-    "token_period": Duration("Period of a periodic token: each renewal resets its TTL to this value."),
-    "token_policies": StringList("Names of the token's policies.", values_from="/sys/policies/acl", common=True),
+    "token_num_uses": Int("Maximum number of uses of the token; 0 means unlimited.", alias_of=("num_uses",)),
+    "token_period": Duration(
+        "Period of a periodic token: each renewal resets its TTL to this value.", alias_of=("period",)
+    ),
+    "token_policies": StringList(
+        "Names of the token's policies.", values_from="/sys/policies/acl", common=True, alias_of=("policies",)
+    ),
     "token_strictly_bind_ip": Bool("Bind the token to the address that logged in."),
-    "token_ttl": Duration("Initial TTL of the token."),
+    "token_ttl": Duration("Initial TTL of the token.", alias_of=("ttl",)),
     "token_type": Text("service, batch or default.", ignores_null=True, options=("default", "service", "batch")),
 }
 
 DEPRECATED_TOKEN_FIELDS: Final[dict[str, Field]] = {
-    "bound_cidrs": StringList("Use token_bound_cidrs.", deprecated=True),
-    "max_ttl": Duration("Use token_max_ttl.", deprecated=True),
-    "num_uses": Int("Use token_num_uses.", deprecated=True),
-    "period": Duration("Use token_period.", deprecated=True),
-    "policies": StringList("Use token_policies.", deprecated=True),
-    "ttl": Duration("Use token_ttl.", deprecated=True),
+    "bound_cidrs": StringList("Use token_bound_cidrs.", deprecated=True, alias_of=("token_bound_cidrs",)),
+    "max_ttl": Duration("Use token_max_ttl.", deprecated=True, alias_of=("token_max_ttl",)),
+    "num_uses": Int("Use token_num_uses.", deprecated=True, alias_of=("token_num_uses",)),
+    "period": Duration("Use token_period.", deprecated=True, alias_of=("token_period",)),
+    "policies": StringList("Use token_policies.", deprecated=True, alias_of=("token_policies",)),
+    "ttl": Duration("Use token_ttl.", deprecated=True, alias_of=("token_ttl",)),
 }
 """The deprecated parameter names, which lack the `token_` prefix.
 

@@ -91,14 +91,18 @@ FIELDS: Final[dict[str, Field]] = {
         ignores_null=True,
         options=("default-service", "default-batch", "service", "batch"),
     ),
-    "token_period": Duration("Renewal period. If set, tokens are periodic and can be renewed indefinitely."),
-    "token_explicit_max_ttl": Duration("Maximum lifetime of tokens, counted from their creation."),
+    "token_period": Duration(
+        "Renewal period. If set, tokens are periodic and can be renewed indefinitely.", alias_of=("period",)
+    ),
+    "token_explicit_max_ttl": Duration(
+        "Maximum lifetime of tokens, counted from their creation.", alias_of=("explicit_max_ttl",)
+    ),
     "token_num_uses": Int("Maximum number of uses of a token; 0 means unlimited."),
-    "token_bound_cidrs": StringList("CIDR blocks from which tokens may be used."),
+    "token_bound_cidrs": StringList("CIDR blocks from which tokens may be used.", alias_of=("bound_cidrs",)),
     "token_no_default_policy": Bool("Whether the default policy is omitted from tokens."),
-    "period": Duration("Use token_period.", deprecated=True),
-    "explicit_max_ttl": Duration("Use token_explicit_max_ttl.", deprecated=True),
-    "bound_cidrs": StringList("Use token_bound_cidrs.", deprecated=True),
+    "period": Duration("Use token_period.", deprecated=True, alias_of=("token_period",)),
+    "explicit_max_ttl": Duration("Use token_explicit_max_ttl.", deprecated=True, alias_of=("token_explicit_max_ttl",)),
+    "bound_cidrs": StringList("Use token_bound_cidrs.", deprecated=True, alias_of=("token_bound_cidrs",)),
 }
 
 

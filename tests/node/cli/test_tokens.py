@@ -25,6 +25,12 @@ def test_token_create_sends_its_flags(strongroom, vault: FakeVault) -> None:
     assert vault.paths()[-1] == "POST auth/token/create/ci"
 
 
+def test_token_create_rejects_an_empty_role(strongroom, vault: FakeVault) -> None:
+    vault.add_response("POST", "auth/token/create", {"auth": {"client_token": "hvs.c"}})
+    assert "-role is empty" in strongroom("token", "create", "-role=").err
+    assert not vault.requests
+
+
 @pytest.mark.parametrize(
     ("words", "expected_request", "body"),
     [

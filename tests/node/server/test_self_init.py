@@ -305,8 +305,8 @@ def test_diagnose_checks_the_parameters_of_built_in_paths_only(tmp_path, stanzas
     [
         (
             "auth/a/role/r",
-            "ttl max_ttl comment token_plcs",
-            "token_policy token_polici Token-TTL secret_id_bound_cidr Policies",
+            "comment token_plcs",
+            "token_policy token_polici Token-TTL secret_id_bound_cidr Policies ttl max_ttl",
         ),
         ("auth/token/create", "url display_nam metadata", "tll tlt num_use renewible explicit_maxx_ttl"),
         ("auth/jwt/role/r", "oidc_scope", "bound_claim bound_audience allowed_redirect_urls"),
@@ -325,11 +325,11 @@ def test_unknown_parameter_is_fatal_only_if_it_resembles_a_restriction(tmp_path,
 @pytest.mark.parametrize("policies_field", ["token_policies", "acl"])
 async def test_other_unknown_parameter_is_logged_and_fatal_only_without_an_administrator(tmp_path, policies_field):
     stanzas = APPROLE.replace("token_policies", policies_field) + ROLE_ID + SECRET_ID
-    stanzas += format_request("auth/a/role/app", ttl="1h")
+    stanzas += format_request("auth/a/role/app", comment="a")
     stream = io.StringIO()
     async with running_node(write_config(tmp_path, stanzas), stream=stream) as node:
         assert (node.self_init_failure is None) == (policies_field == "token_policies")
-    assert "unknown parameter ttl" in stream.getvalue()
+    assert "unknown parameter comment" in stream.getvalue()
 
 
 def test_diagnose_only_warns_of_a_line_break_in_a_password_that_no_one_types(tmp_path):

@@ -8,6 +8,7 @@ from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
 from strongroom_node.sdk.enterprise import NO_SCHEDULED_ROTATION, SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
+from strongroom_node.sdk.internal.field_aliases import declare_token_aliases
 from strongroom_node.sdk.internal.list_fields import CommaSeparatedText
 from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
 from strongroom_node.sdk.ldap.settings import FIELDS, check_group_filter, parse_settings
@@ -76,7 +77,13 @@ RECORD_CHECK: Final = RecordCheck(
 
 PATHS = CONFIG.paths(
     "config",
-    fields={**FIELDS, **_METHOD_FIELDS, **SCHEDULED_ROTATION_FIELDS, **TOKEN_FIELDS},
+    fields={
+        **FIELDS,
+        **_METHOD_FIELDS,
+        **SCHEDULED_ROTATION_FIELDS,
+        **TOKEN_FIELDS,
+        **declare_token_aliases("policies"),
+    },
     describe=_describe_config,
     write=write,
     response_fields=SCHEDULED_ROTATION_FIELDS,

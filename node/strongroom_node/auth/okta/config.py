@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.auth.okta.engine import CONFIG, Config
 from strongroom_node.sdk.api import TOKEN_FIELDS, BadRequest, Bool, Request, Text, parse_token_params
+from strongroom_node.sdk.internal.field_aliases import declare_token_aliases
 from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS
 
 _HOSTNAME: Final = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*")
@@ -61,7 +62,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
 
 PATHS = CONFIG.paths(
     "config",
-    fields={**_FIELDS, **TOKEN_FIELDS},
+    fields={**_FIELDS, **TOKEN_FIELDS, **declare_token_aliases("policies")},
     describe=_describe_config,
     build_record=update_config,
     has_create=True,

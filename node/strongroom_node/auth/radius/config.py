@@ -6,6 +6,7 @@ from strongroom_node.auth.radius.engine import CONFIG, Config
 from strongroom_node.auth.radius.exchange import NAME_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.internal.field_aliases import declare_token_aliases
 from strongroom_node.sdk.internal.recipients import Recipient, require_sudo_for_new_recipients
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -51,7 +52,7 @@ def update_config(existing_config: Config | None, request: Request) -> Config:
 
 PATHS = CONFIG.paths(
     "config",
-    fields={**_FIELDS, **TOKEN_FIELDS},
+    fields={**_FIELDS, **TOKEN_FIELDS, **declare_token_aliases("policies")},
     describe=Config.describe,
     build_record=update_config,
     has_create=True,

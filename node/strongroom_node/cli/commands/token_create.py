@@ -5,6 +5,7 @@ from typing import Any, Final
 from strongroom_client.common.durations import format_duration
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.flags import OUTPUT, Flag
 from strongroom_node.cli.output import print_secret
 
@@ -32,6 +33,8 @@ def _create_token(context: Context) -> int:
         "entity_alias": flags.get_string("entity-alias"),
     }
     role = flags.get_string("role")
+    if flags.is_provided("role") and not role:
+        raise UsageFailed("-role is empty. Name a role, or omit -role for a token with your own policies")
     path = f"auth/token/create/{role}" if role else "auth/token/create"
     return print_secret(context, context.call("Error creating token", "POST", path, body).envelope())
 

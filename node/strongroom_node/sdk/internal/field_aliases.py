@@ -1,7 +1,7 @@
 """Apply the constraints on one of Vault's parameters to the fields that declare it in `Field.alias_of`. No I/O."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from strongroom_node.sdk.fields import Field, FieldInvalid, Text
@@ -67,4 +67,4 @@ def _is_unset(field: Field, value: Any) -> bool:
 
 def declare_token_aliases(*names: str) -> dict[str, Field]:
     """Declare deprecated token fields that an auth method lacks in Vault, as aliases of their `token_` forms."""
-    return {name: replace(DEPRECATED_TOKEN_FIELDS[name], alias_of=(f"token_{name}",)) for name in names}
+    return {name: DEPRECATED_TOKEN_FIELDS[name] for name in names}

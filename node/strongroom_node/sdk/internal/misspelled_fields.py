@@ -32,6 +32,15 @@ _CLIENT_MISSPELLINGS: Final = frozenset({"min_encryption_versoin"})
 _EMPTY_VALUES: Final[tuple[object, ...]] = (None, "", [], {})
 """False and 0 are not among them, because `allow_localhost=false` and `max_path_length=0` are restrictions."""
 
+_AFFIXES: Final = re.compile(r"^(?:token_|secret_id_|bound_|allowed_|default_|explicit_)+|s$")
+"""The parts by which the names of one restriction differ between paths, as in `token_policies` and `policies`."""
+
+_UNSET_VALUES: Final = (*_EMPTY_VALUES, 0, "0", "0s")
+"""Clients that share one structure between paths send these for the fields of the other paths."""
+
+_ACCEPTED_NEIGHBORS: Final = frozenset({("token_max_ttl", "token_explicit_max_ttl")})
+"""Terraform's provider documents `token_max_ttl` for a token role, which has only the second field."""
+
 
 def reject_misspelled_restrictions(data: Mapping[str, Any], known_names: Collection[str]) -> None:
     """Raise BadRequest if an unknown field has a value, and its name is nearly that of a restriction."""
@@ -45,5 +54,17 @@ def iter_misspelled_restrictions(data: Mapping[str, Any], known_names: Collectio
     unknown_names = (name for name, value in data.items() if name not in known_names and value not in _EMPTY_VALUES)
     for name in islice(unknown_names, UNKNOWN_FIELDS_CHECKED_MAX):
         field = None if name in _CLIENT_MISSPELLINGS else find_intended_name(name, known_names)
+        field = field or _find_neighbor(name, data, known_names)
         if field is not None and _RESTRICTING_FIELD.search(field) and data.get(field) != data[name]:
             yield name, field
+
+
+def _find_neighbor(name: str, data: Mapping[str, Any], known_names: Collection[str]) -> str | None:
+    """Return this path's name for a restriction that another path calls `name`, unless the request sets it too."""
+    if data[name] in _UNSET_VALUES or not _RESTRICTING_FIELD.search(name):
+        return None
+    stem = _AFFIXES.sub("", name)
+    fields = [field for field in known_names if stem in field and _AFFIXES.sub("", field) == stem]
+    if any(data.get(field) not in _UNSET_VALUES or (name, field) in _ACCEPTED_NEIGHBORS for field in fields):
+        return None
+    return min(fields, key=len, default=None)

@@ -154,7 +154,7 @@ async def test_constraint_on_a_parameter_applies_to_each_of_its_aliases(node, ro
     manual = (ROOT / "docs/policies.md").read_text()
     token = await create_token(node, "", no_default_policy=True)
     for path, alias, original in aliases:
-        assert re.search(f"`{original}`.*`{alias}`", manual)
+        assert re.search(f"`{original}`.*`{alias}`|`{alias}`.*`{original}`.*the reverse", manual)
         for constraint in (
             f'denied_parameters = {{ "{original}" = [] }}',
             f'denied_parameters = {{ "{original}" = ["1"] }}',
