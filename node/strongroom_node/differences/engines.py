@@ -314,3 +314,12 @@ EXISTING_KEY_TYPE: Final = Difference(
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
 )
+ROOT_CA_TTL: Final = Difference(
+    request="Generate a root CA with a `ttl` above the server's maximum, on a mount without its own",
+    strongroom="Accepted, with that TTL",
+    vault="Accepted, with the server's maximum",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)

@@ -495,3 +495,21 @@ ENTITY_ALIAS_IN_USE: Final = Difference(
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
 )
+UNBOUND_SHARED_ISSUER_ROLE: Final = Difference(
+    request="Write a `jwt` role with only `bound_audiences` for an issuer such as GitHub Actions",
+    strongroom="Rejected",
+    vault="Accepted, and admits everyone",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+CERT_REVOKED_BY_PKI_MOUNT: Final = Difference(
+    request="Log in with a certificate that a PKI mount of the namespace has revoked, without a CRL or OCSP",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
