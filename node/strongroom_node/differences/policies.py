@@ -41,6 +41,16 @@ OVERRIDDEN_RESTRICTION: Final = Difference(
     handback=NO_EFFECT,
 )
 
+MOUNT_LIFTS_RESTRICTION: Final = Difference(
+    request="Enable, upgrade or move to a KV version 2 mount `old/` while a policy denies `old/hr/*`, but not"
+    " `old/data/hr/*`",
+    strongroom="Rejected",
+    vault="Accepted, and the `deny` matches nothing",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+
 INVALID_CONDITION: Final = Difference(
     request="Write a policy with an invalid `control_group`, `mfa_methods` or `subscribe_event_types`",
     strongroom="Rejected. In a stored policy, the rule fails closed",

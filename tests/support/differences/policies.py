@@ -42,6 +42,18 @@ def prepare_acl_overridden_restriction(_source):
     return observe_post(PREFIX + "acl-overridden", policy=rule("kv/a/*", "read") + rule("kv/+/hr/*", "deny"))
 
 
+@probe(policies.MOUNT_LIFTS_RESTRICTION)
+def prepare_acl_mount_lifts_restriction(source):
+    source.post(PREFIX + "acl-lifted", policy=rule("acl-lifted/hr/*", "deny"))
+
+    def observe(server):
+        status = server.status("POST", "sys/mounts/acl-lifted", type="kv-v2")
+        server.status("DELETE", "sys/mounts/acl-lifted")
+        return describe_status(status)
+
+    return observe
+
+
 @probe(policies.PASSWORD_POLICY_KEY)
 def prepare_password_policy_key(_source):
     text = 'length = 8\nrule "charset" {\n charset = "abc1"\n min_chars = 4\n}'

@@ -25,6 +25,7 @@ from strongroom_node.system.mounts.entries import (
     reject_misplaced_limits,
     reject_nested_limits,
 )
+from strongroom_node.system.mounts.policy_check import require_effective_restrictions
 from strongroom_node.system.mounts.use_limits import require_enforceable_use_limits
 from strongroom_storage.crypto.entropy import random_uuid
 
@@ -56,6 +57,7 @@ async def enable_mount(engine: SystemEngine, request: Request) -> Response | Non
     """Mount a secrets engine."""
     reject_misplaced_limits(request.data)
     mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=False)
+    await require_effective_restrictions(engine.components.policies, mount, mount.path)
     await engine.mount_manager.enable(mount)
     return build_ignored_settings_response(engine.components, mount, request.fields)
 
@@ -112,6 +114,8 @@ async def write_tune(prefix: str, engine: SystemEngine, request: Request) -> Res
     tuned = build_tuned_entry(engine.components, mount, request.fields)
     if tuned.config.token_type == "batch" and mount.config.token_type != "batch":
         await require_enforceable_use_limits(engine.components, tuned)
+    if (tuned.options or {}).get("version") != (mount.options or {}).get("version"):
+        await require_effective_restrictions(engine.components.policies, tuned, tuned.path)
     if tuned != mount:
         await engine.mount_manager.tune(mount, tuned)
     return build_ignored_settings_response(engine.components, tuned, request.fields)
@@ -135,7 +139,8 @@ async def remount(engine: SystemEngine, request: Request) -> Response:
     namespace_id, relative_from = engine.descendants.locate(requested_from.lstrip("/"))
     migration_id = random_uuid()
     if namespace_id == engine.components.namespace.id or not requested_to:
-        await engine.mount_manager.move(*_validate_move(engine.components, requested_from, requested_to), migration_id)
+        mount, target = await _validate_move(engine.components, requested_from, requested_to)
+        await engine.mount_manager.move(mount, target, migration_id)
     else:
         target_namespace_id, relative_to = engine.descendants.locate(requested_to.lstrip("/"))
         if target_namespace_id != namespace_id:
@@ -147,7 +152,7 @@ async def remount(engine: SystemEngine, request: Request) -> Response:
                 request.is_allowed = False
                 raise PolicyDenied
             child.descendants.require_unlocked()
-            mount, target = _validate_move(child.components, relative_from, relative_to)
+            mount, target = await _validate_move(child.components, relative_from, relative_to)
             await child.mount_manager.move(mount, target, migration_id, requester=engine.components.namespace)
     response = Response(data={"migration_id": migration_id})
     response.warn(
@@ -157,7 +162,7 @@ async def remount(engine: SystemEngine, request: Request) -> Response:
     return response
 
 
-def _validate_move(components: Components, requested_from: str, requested_to: str) -> tuple[Mount, str]:
+async def _validate_move(components: Components, requested_from: str, requested_to: str) -> tuple[Mount, str]:
     """Return the mount to move, and its normalized new path. Raises BadRequest."""
     if not requested_from or not requested_to:
         raise BadRequest("both 'from' and 'to' path must be specified as a string")
@@ -175,6 +180,7 @@ def _validate_move(components: Components, requested_from: str, requested_to: st
     if source.startswith("auth/") != target.startswith("auth/"):
         raise BadRequest("cannot remount between auth methods and secrets engines")
     components.mounts.check_path_available(target)
+    await require_effective_restrictions(components.policies, mount, target)
     return mount, target
 
 

@@ -14,6 +14,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.location import KVCaller, load_caller
+from strongroom_node.system.mounts.policy_check import require_effective_restrictions
 from strongroom_node.system.trash.window import WINDOW_FIELD, build_missing_entry_error, describe_window
 
 if TYPE_CHECKING:
@@ -78,6 +79,7 @@ async def restore_mount(engine: SystemEngine, request: Request, *, is_auth: bool
     components.mounts.check_path_available(target)
     if components.mounts.get_by_accessor(entry.mount.accessor) is not None:  # an import by release 0.9.0 reuses it
         raise BadRequest(f"the accessor {entry.mount.accessor} is already in use")
+    await require_effective_restrictions(components.policies, entry.mount, target)
     if not request.get("dry_run"):
         await engine.mount_manager.restore(entry, target)
     return Response(data={**_describe_entry(entry), "to": target.removeprefix("auth/")})
