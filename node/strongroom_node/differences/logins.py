@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_node.differences.row import MOUNT_OMITTED, NO_EFFECT, NOT_COMPARED, SAME, Action, Difference, Effect
 
 DELETED_USER_OR_ROLE: Final = Difference(
-    request="Use a service token whose [user or role is deleted](reference/auth/README.md#delete-a-user-or-role)",
+    request="Use a token whose [user or role is deleted](reference/auth/README.md#delete-a-user-or-role)",
     strongroom="Rejected",
     vault="Accepted",
     openbao="Accepted",
@@ -13,12 +13,31 @@ DELETED_USER_OR_ROLE: Final = Difference(
     handback=NO_EFFECT,
 )
 NAMESAKE: Final = Difference(
-    request="Log in as a `userpass` user that was deleted and created again",
+    request="Log in as a `userpass` user that was deleted, and created again ten minutes or more later",
     strongroom="A new entity",
     vault="The former entity, with its groups",
     openbao="The former entity, with its groups",
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
+    is_tested=False,  # a probe would have to wait that long
+)
+LOST_POLICY: Final = Difference(
+    request="Use a token whose user has lost a policy, or renew one with a policy that its role has lost",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+DISABLED_ENTITY_DELETION: Final = Difference(
+    request="Delete a disabled entity whose `userpass` user still exists",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
 )
 SECRET_ID_METADATA: Final = Difference(
     request="Use an identity template that reads an AppRole alias's metadata, after a login whose secret ID has "

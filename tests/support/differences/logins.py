@@ -36,19 +36,6 @@ def prepare_deleted_user_or_role(source, method):
     return observe
 
 
-@probe(logins.NAMESAKE)
-def prepare_namesake(source):
-    source.post("sys/auth/namesake", type="userpass")
-
-    def observe(server):
-        first = log_in_new_user(server, "namesake", "ann")
-        assert server.status("DELETE", "auth/namesake/users/ann") == 200
-        is_same = log_in_new_user(server, "namesake", "ann")["entity_id"] == first["entity_id"]
-        return "The former entity" if is_same else "A new entity"
-
-    return observe
-
-
 @probe(logins.OWN_PASSWORD)
 def prepare_own_password(source):
     path = "auth/own-password/users/ann/password"

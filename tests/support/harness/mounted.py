@@ -151,7 +151,7 @@ class System:
 
     def end_access(self, tx: Transaction, kind: RecordKind, token_field: str, name: str) -> None:
         selector = TokenSelector(self._mount.path, token_field)
-        self.tombstones.put(tx, selector, name, self.now(), keeps_leases=kind is RecordKind.ROLE)
+        self.tombstones.put(tx, selector, name, self.now(), keeps_leases=kind.keeps_leases)
 
     def claim_alias(self, tx: Transaction, name: str) -> str:
         return ""
