@@ -15,8 +15,8 @@ from support.pytest_plugins.example_inventory import (
 
 pytestmark = pytest.mark.pinned_table
 
-OTHER_LANGUAGES = {"conf", "haproxy", "hcl", "json", "ldif", "nginx", "text", "toml", "yaml"}
-"""Configuration files and output."""
+OTHER_LANGUAGES = {"conf", "haproxy", "hcl", "json", "ldif", "nginx", "sql", "text", "toml", "yaml"}
+"""Configuration files, statements for other programs, and output."""
 
 
 def test_every_example_is_fenced_and_names_its_language():

@@ -99,19 +99,21 @@ async def list_blocking_flags(node, code):
 
 
 @pytest.mark.parametrize(
-    ("method", "name"), [("is_dir", "config"), ("iterdir", "config"), ("is_file", "server.hcl"), ("exists", "logs")]
+    ("owner", "method", "name"),
+    [(os, "stat", "config"), (Path, "iterdir", "config"), (os, "stat", "server.hcl"), (os, "stat", "logs")],
+    ids=["config directory", "its listing", "config file", "audit directory"],
 )
-async def test_reload_with_an_unreadable_directory_is_reported(tmp_path, monkeypatch, method, name):
-    original = getattr(Path, method)
+async def test_reload_with_an_unreadable_directory_is_reported(tmp_path, monkeypatch, owner, method, name):
+    original = getattr(owner, method)
 
-    def deny(path):
-        if path.name == name:
+    def deny(path, **options):
+        if os.path.basename(str(path)) == name:
             raise PermissionError(errno.EACCES, "Permission denied", str(path))
-        return original(path)
+        return original(path, **options)
 
     async with running_server_node(write_configuration(tmp_path)) as node:
         with monkeypatch.context() as patch:
-            patch.setattr(Path, method, deny)
+            patch.setattr(owner, method, deny)
             assert not node.reload({})
         assert await list_blocking_flags(node, "reload_failed") == [True]
 
@@ -125,7 +127,7 @@ async def test_unwritable_audit_file_blocks_a_restart_if_the_start_tests_it(
         await wait_until(lambda: any(each.log_file for each in node.core.audit_manager.deliveries))
         file.touch()
         if is_rotated:
-            monkeypatch.setattr(Path, "exists", lambda path, exists=Path.exists: path != file and exists(path))
+            file.unlink()
         deny_writes(monkeypatch, file.parent if is_rotated else file)
         assert await list_blocking_flags(node, "audit_device_failing") == [skip_test == "false"]
 

@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 import structlog
-from support.fakes.database_plugin import FakeDatabase
 from support.harness.clusters.restores import SNAPSHOT
 from support.suites.credentials.cluster import ModelCluster
+from support.suites.credentials.fake_database import FakeDatabase
 from support.suites.credentials.histories import THEMES, History, Step
 from support.suites.credentials.world import LOST, REVIVED
 

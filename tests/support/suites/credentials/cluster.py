@@ -8,7 +8,6 @@ from tempfile import TemporaryDirectory
 from uuid import uuid4
 
 import pytest
-from support.fakes.database_plugin import FakeDatabase
 from support.harness.clocks import FakeClock
 from support.harness.clusters.restores import decode_data
 from support.harness.due_work import revoke_all_due, run_due_jobs
@@ -16,6 +15,7 @@ from support.harness.edge import build_listener
 from support.harness.polling import TIMEOUT_SECONDS, wait_until
 from support.harness.raft_node import RaftNode
 from support.servers.server import free_port
+from support.suites.credentials.fake_database import FakeDatabase
 
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
 from strongroom_cluster.postgresql.address import parse_connection_url

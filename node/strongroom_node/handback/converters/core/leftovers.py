@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.backup.lineage import PREFIX as LINEAGE_PREFIX
 from strongroom_node.core.ceremonies.stored_keys import KEY_RECORD_PATHS
 from strongroom_node.handback.context import Handback, HandbackNamespace
 from strongroom_node.takeover.items import RecordRange
@@ -33,6 +34,7 @@ _TRANSIENT_DATA: Final = (
 
 _CLUSTER_STATE: Final = (
     *("core/audit/chains/", "core/continuity/", "core/drill", "core/raft/", "core/site/", "core/takeover/"),
+    LINEAGE_PREFIX,
     *(
         "core/config/unauthenticated-access",  # from a takeover by 0.5.0 to 0.9.0
         "core/config/versions",
