@@ -245,3 +245,12 @@ async def test_restore_that_would_lock_its_operator_out_is_rejected_and_revokes_
         await node.restore(archive)
     await node.read("accounts/creds")
     assert len(accounts.existing) == 2
+
+
+async def test_dry_run_does_not_require_that_the_snapshot_grants_dry_runs(node):
+    rule = 'path "{}" {{ capabilities = ["update"] }}\n'.format
+    await node.write("sys/policies/acl/operator", policy=rule(SNAPSHOT))
+    token = await node.create_token(policies=["operator"])
+    archive = await node.save()
+    await node.write("sys/policies/acl/operator", policy=rule(SNAPSHOT) + rule(f"{SNAPSHOT}-preview"))
+    assert await node.preview(archive, token=token) == {}
