@@ -33,7 +33,6 @@ type FindRules = Callable[[Mount], RestoreRules | None]
 
 _MOUNT_DIRECTORIES: Final = ("logical/", "auth/")
 _CREDENTIALS: Final = ("lease/", "cubbyhole/", "shares/", f"core/{SIGNING_KEY_PATH}")
-_NEEDED_BY_MOUNTS: Final = (external.PREFIX, external_keys.PREFIX)
 
 
 def open_mount_table(tree: NamespaceTree, namespace_id: str) -> MountTable:
@@ -90,7 +89,8 @@ class NamespaceContents:
                 rescheduled.append(mount)
         await self._keep_tokens_and_leases(rescheduled)
         await self._keep_later_policies()
-        await states.copy_existing(*_NEEDED_BY_MOUNTS, CHANGE_MARKER_PREFIX)
+        await self._keep_external_keys()
+        await states.copy_existing(external.PREFIX, CHANGE_MARKER_PREFIX)
         await keep_people(states, {mount.accessor for mount in enabled.values()}, emptied, later_ids)
         async for mount in iter_time_sliced(mounts):
             if mount.is_auth:  # it may be in the trash, or on its way there
@@ -187,3 +187,11 @@ class NamespaceContents:
             states.report(Outcome.KEPT, f"sys/policies/acl/{name}")
         for name in await states.copy_later(PASSWORD_PREFIX):
             states.report(Outcome.KEPT, f"sys/policies/password/{name}")
+
+    async def _keep_external_keys(self) -> None:
+        """Copy the current external keys. A deleted one returns with its grants, because a mount may need it."""
+        states = self._states.narrow(external_keys.PREFIX, "sys/external-keys/configs/")
+        for records in (external_keys.CONFIGS, external_keys.KEYS):
+            for name in await states.list_deleted(records.prefix):
+                states.report(Outcome.RETURNED, name.replace("/", "/keys/"))
+        await states.copy_existing("")

@@ -9,6 +9,8 @@ from support.harness.polling import wait_until
 from support.harness.raft_node import Body
 
 from strongroom_node import restore
+from strongroom_node.external_keys import records as external_keys
+from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.response import WARNING_HEADER
 
 pytestmark = pytest.mark.integration
@@ -156,6 +158,21 @@ async def test_later_policy_keeps_its_expiry_and_a_later_token_role_stays(node):
     await node.write("auth/token/renew-self", token=token)
     node.clock.advance(61)
     assert "brief" not in (await node.request("list", node.prefix + "sys/policies/acl")).data["keys"]
+
+
+async def test_deleted_external_key_is_reported_when_it_returns(node):
+    namespace_id = (await node.request("read", "sys/namespaces/team")).data["id"] if node.prefix else ROOT_ID
+    view = node.core.namespaces.store.create_scope(namespace_id).view(external_keys.PREFIX)
+    config = external_keys.ProviderConfig(plugin="pkcs11", values={})
+    with view.transaction() as tx:  # the API would contact the HSM
+        external_keys.CONFIGS.put(tx, "hsm", None, config)
+        external_keys.KEYS.put(tx, "hsm/ca", None, external_keys.KeyMapping(values={}))
+    await tx.commit()
+    archive = await node.save()
+    path = "sys/external-keys/configs/hsm"
+    await node.delete(path)
+    await node.restore(archive)
+    assert await node.read_report() == {"returned_with_credentials": [path, f"{path}/keys/ca"]}
 
 
 async def test_usage_after_a_restore_equals_that_of_ordinary_writes(node):
