@@ -242,3 +242,13 @@ def test_restore_imports_no_engine():
     sources = [path.read_text() for path in Path(restore.__file__).parent.glob("*.py")]
     assert sources
     assert not any(re.search(r"strongroom_node\.(engines|auth)\b|\.type\b ==", source) for source in sources)
+
+
+@pytest.mark.parametrize(("capability", "is_granted"), [("read", True), ("deny", False)])
+async def test_wildcard_grants_the_report_only_with_the_snapshot(root_node, capability, is_granted):
+    node = root_node
+    await node.restore(await node.save())
+    policy = f'path "sys/*" {{ capabilities = ["read"] }}\npath "{SNAPSHOT}" {{ capabilities = ["{capability}"] }}'
+    await node.write("sys/policies/acl/auditor", policy=policy)
+    token = await node.create_token(policies=["auditor"])
+    assert await node.succeeds("read", f"{SNAPSHOT}-report", token=token) == is_granted

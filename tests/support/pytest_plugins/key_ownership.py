@@ -60,7 +60,7 @@ OWNERS = (
         reason="only the caller's own wrapping token",
     ),
     Owner(
-        r"identity/scim/v2/\.search|sys/(activation-flags/.+|import/check-policy/.+|policies/test|trash|storage/raft/snapshot-(verify|report))"
+        r"identity/scim/v2/\.search|sys/(activation-flags/.+|import/check-policy/.+|policies/test|trash|storage/raft/snapshot-verify)"
     ),
 )
 
