@@ -4,6 +4,8 @@ from base64 import b64encode
 
 import pytest
 import trustme
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.harness.clusters.restores import running_restoring_node
 
 from strongroom_node.auth.aws import lists
@@ -166,6 +168,56 @@ async def test_denials_completed_logins_and_unfinished_rotations_stay_as_they_ar
     await node.restore(archive)
     for mount, directory in directories:
         assert get_view(node, mount).list_page(directory) == ["later"], mount
+
+
+async def create_certificate(node) -> str:
+    response = await node.write("pki/root/generate/internal", common_name="ca", key_type="ec", ttl="24h")
+    return response.data["certificate"]
+
+
+async def test_replaced_certificate_of_a_role_stays_and_a_deleted_role_is_reported(node):
+    await enable(node, "pki")
+    leaked = await create_certificate(node)
+    replacement = await create_certificate(node)
+    await enable(node, "auth/cert")
+    for name in ("deleted", "replaced", "edited"):
+        await node.write(f"auth/cert/certs/{name}", certificate=leaked, token_policies="earlier")
+    archive = await node.save()
+    await node.delete("auth/cert/certs/deleted")
+    for name, certificate in (("replaced", replacement), ("edited", leaked), ("later", leaked)):
+        await node.write(f"auth/cert/certs/{name}", certificate=certificate, token_policies="later")
+    await node.restore(archive)
+    assert await node.read_report() == {
+        "returned_with_credentials": ["auth/cert/certs/deleted"],
+        "changed": ["auth/cert/certs/replaced"],
+        "kept": ["auth/cert/certs/later"],
+    }
+    role = await node.read("auth/cert/certs/replaced")
+    assert (role["certificate"], role["token_policies"]) == (replacement, ["earlier"])
+
+
+@pytest.mark.parametrize(
+    ("mount", "name", "fields"),
+    [
+        ("auth/jwt", "jwt_validation_pubkeys", {}),
+        ("auth/kubernetes", "pem_keys", {"kubernetes_host": URL, "disable_local_ca_jwt": True}),
+        ("auth/okta", "api_token", {"org_name": "shop"}),
+        ("auth/radius", "secret", {"host": "127.0.0.1"}),
+    ],
+)
+async def test_replaced_key_of_an_auth_method_is_reported_when_it_returns(node, mount, name, fields):
+    async def replace_key() -> None:
+        public_key = ec.generate_private_key(ec.SECP256R1()).public_key()
+        pem = public_key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+        await node.write(f"{mount}/config", body=fields | {name: pem if name.endswith("keys") else pem.split()[4]})
+
+    await enable(node, mount)
+    await replace_key()
+    archive = await node.save()
+    assert await node.preview(archive) == {}
+    await replace_key()
+    await node.restore(archive)
+    assert await node.read_report() == {"returned_with_credentials": [f"{mount}/config"]}
 
 
 async def test_deleted_crl_returns_and_a_later_one_stays(node):

@@ -5,6 +5,7 @@ from strongroom_node.auth.jwt.engine import JWTEngine
 from strongroom_node.auth.jwt.record import CONFIG, ROLES
 from strongroom_node.auth.jwt.state import STATE_PREFIX
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.merges import report_former_config
 from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
@@ -23,6 +24,8 @@ ENGINE = EngineType(
     periodic_during_takeover_hold=oidc.run_periodic_cleanup,
     token_records=("role/", ROLES),
     record_checks=(config.RECORD_CHECK,),
-    restore=RestoreRules(data=(CONFIG.prefix,), roles={"role/": ROLES}, credentials=(STATE_PREFIX,)),
+    restore=RestoreRules(
+        data=(CONFIG.prefix,), roles={"role/": ROLES}, credentials=(STATE_PREFIX,), merge=report_former_config
+    ),
     help="A role defines which JWTs are accepted, which claim identifies the user, and which policies are granted.",
 )

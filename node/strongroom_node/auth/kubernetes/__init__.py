@@ -3,6 +3,7 @@
 from strongroom_node.auth.kubernetes import config, login, roles
 from strongroom_node.auth.kubernetes.engine import CONFIG, ROLES, KubernetesEngine
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.merges import report_former_config
 from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
@@ -16,6 +17,6 @@ ENGINE = EngineType(
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     token_records=("role/", ROLES),
-    restore=RestoreRules(data=(CONFIG.prefix,), roles={"role/": ROLES}),
+    restore=RestoreRules(data=(CONFIG.prefix,), roles={"role/": ROLES}, merge=report_former_config),
     help="The Kubernetes TokenReview API validates the token. Roles map service accounts to policies.",
 )

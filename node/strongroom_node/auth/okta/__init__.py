@@ -3,6 +3,7 @@
 from strongroom_node.auth.okta import config, login, mappings
 from strongroom_node.auth.okta.engine import CONFIG, GROUPS, USERS, OktaEngine
 from strongroom_node.sdk.api import EngineType, RestoreRules
+from strongroom_node.sdk.restore.merges import report_former_config
 
 ENGINE = EngineType(
     name="okta",
@@ -13,7 +14,9 @@ ENGINE = EngineType(
     login_path="login/{username}",
     renew_login=login.renew,
     token_records=("config", CONFIG),
-    restore=RestoreRules(data=(CONFIG.prefix,), roles={"groups/": GROUPS}, users={"users/": USERS}),
+    restore=RestoreRules(
+        data=(CONFIG.prefix,), roles={"groups/": GROUPS}, users={"users/": USERS}, merge=report_former_config
+    ),
     help="Okta verifies the password and a push or TOTP factor. Policies are assigned in this mount, to users and to "
     "groups. With an API token, a user's groups also come from Okta.",
 )

@@ -3,6 +3,7 @@
 from strongroom_node.auth.radius import config, login, users
 from strongroom_node.auth.radius.engine import CONFIG, USERS, RADIUSEngine
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.restore.merges import report_former_config
 from strongroom_node.sdk.restore.rules import RestoreRules
 
 ENGINE = EngineType(
@@ -14,6 +15,6 @@ ENGINE = EngineType(
     login_path="login/{username}",
     renew_login=login.renew,
     token_records=("config", CONFIG),
-    restore=RestoreRules(data=(CONFIG.prefix,), users={"users/": USERS}),
+    restore=RestoreRules(data=(CONFIG.prefix,), users={"users/": USERS}, merge=report_former_config),
     help="The server verifies passwords. Policies are assigned in this mount, per user or to all unregistered users.",
 )

@@ -29,3 +29,9 @@ async def merge_roles[T](
                 records.put(tx, key, role, merge(key, role, records.get(states.current, key)))
     for key in await states.copy_later(records.prefix):
         states.report(Outcome.KEPT, path + records.decode_name(key))
+
+
+async def report_former_config(states: RestoreStates) -> None:
+    """Name a `config` that is data and has changed, because it brings back the keys or secrets that were replaced."""
+    if await states.list_changed("config"):
+        states.report(Outcome.RETURNED, "config")
