@@ -8,13 +8,20 @@ from urllib.parse import unquote
 from msgspec.structs import replace
 
 from strongroom_node.identity import entities, groups, keys, offboarding, scim
-from strongroom_node.identity.mfa.records import ENFORCEMENT_PREFIX, ENTITY_PREFIXES, METHOD_PREFIX
+from strongroom_node.identity.mfa.records import (
+    ENFORCEMENT_PREFIX,
+    ENTITY_PREFIXES,
+    METHOD_PREFIX,
+    decode_enforcement,
+    encode,
+)
 from strongroom_node.identity.records import Entity, Group
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.restore.states import Outcome, RestoreStates
 
 _GROUP_PREFIXES: Final = ("group/", "group-alias/", keys.ENTITY_GROUP, keys.ENTITY_MEMBERSHIP_MARKER)
+_ENFORCEMENT_TARGETS: Final = ("auth_method_accessors", "identity_entity_ids", "identity_group_ids")
 
 
 async def keep_people(
@@ -23,10 +30,13 @@ async def keep_people(
     """Copy a namespace's current people into the restored state, and adjust its groups to them.
 
     `enabled` has the accessors of the current auth methods, and `emptied` those that return with the snapshot's users
-    and aliases. `later_ids` has the ancestor namespaces' entities that the snapshot lacks, and gets this one's.
+    and aliases. `later_ids` has the accessors, and the ancestor namespaces' entities and groups, that the snapshot
+    lacks. It gets this namespace's entities and groups.
     """
     identity = namespace.narrow("identity/", "identity/")
-    later_ids.update(await _report_entities(identity, Outcome.KEPT, await identity.list_later(keys.ENTITY)))
+    later_entity_ids = await identity.list_later(keys.ENTITY)
+    later_ids.update(later_entity_ids, await identity.list_later(keys.GROUP))
+    await _report_entities(identity, Outcome.KEPT, later_entity_ids)
     await _report_entities(identity, Outcome.CHANGED, await identity.list_changed(keys.ENTITY))
     deleted = await _load_entities(identity, await identity.list_deleted(keys.ENTITY))
     alias_owners = await _load_entities(identity, await _list_alias_owners(identity, emptied))
@@ -42,14 +52,15 @@ async def keep_people(
     async for entity in iter_time_sliced(deleted):
         if entity.id not in returned_ids:
             _remove_memberships(identity, entity)
-    await _keep_second_factors(namespace.narrow("mfa/", "identity/mfa/"), returned_ids)
+    mfa = namespace.narrow("mfa/", "identity/mfa/")
+    await _keep_second_factors(mfa, returned_ids)
+    await _keep_enforcements(mfa, later_ids)
 
 
-async def _report_entities(identity: RestoreStates, outcome: Outcome, entity_ids: list[str]) -> list[str]:
+async def _report_entities(identity: RestoreStates, outcome: Outcome, entity_ids: list[str]) -> None:
     async for entity_id in iter_time_sliced(entity_ids):
         if (entity := entities.get(identity.current, entity_id)) is not None:
             identity.report(outcome, f"entity/name/{entity.name}")
-    return entity_ids
 
 
 async def _load_entities(identity: RestoreStates, entity_ids: Collection[str]) -> list[Entity]:
@@ -131,15 +142,14 @@ async def _return_scim_records(
                 scim.put_resource(tx, client, "group", group_id, resource)
 
 
-async def _keep_groups(identity: RestoreStates, later_entity_ids: Container[str], returned_ids: Container[str]) -> None:
+async def _keep_groups(identity: RestoreStates, later_ids: Container[str], returned_ids: Container[str]) -> None:
     """Keep the later groups and the memberships of later entities, without which a token would lose its denials."""
-    later_ids = set(await identity.list_later(keys.GROUP))
-    async for group_id in iter_time_sliced(sorted(later_ids)):
+    async for group_id in iter_time_sliced(await identity.list_later(keys.GROUP)):
         if (group := groups.get(identity.current, group_id)) is not None:
             _put_later_group(identity, group)
     async for name in iter_time_sliced(await identity.list_differences(keys.GROUP_MEMBER)):
         group_id, _, entity_id = name.partition("/")
-        is_later = group_id in later_ids or entity_id in later_entity_ids
+        is_later = group_id in later_ids or entity_id in later_ids
         if is_later or (entity_id not in returned_ids and _has_provider(identity, group_id)):
             with identity.restored.transaction() as tx:
                 if writer := groups.get_writer(identity.current, group_id, entity_id):
@@ -148,8 +158,9 @@ async def _keep_groups(identity: RestoreStates, later_entity_ids: Container[str]
                     groups.remove_member(tx, group_id, entity_id)
     async for name in iter_time_sliced(await identity.list_later(keys.GROUP_CHILD)):
         parent_id, _, child_id = name.partition("/")
+        is_later = parent_id in later_ids or child_id in later_ids
         with identity.restored.transaction() as tx:
-            if later_ids & {parent_id, child_id} and child_id not in groups.list_ancestors(tx, [parent_id]):
+            if is_later and child_id not in groups.list_ancestors(tx, [parent_id]):
                 groups.link_child(tx, parent_id, child_id)
 
 
@@ -188,5 +199,19 @@ async def _keep_second_factors(mfa: RestoreStates, returned_ids: Container[str])
     await mfa.copy("", is_excluded=is_from_snapshot)
     for method_id in method_ids:
         mfa.report(Outcome.RETURNED, f"method/{method_id}")
+
+
+async def _keep_enforcements(mfa: RestoreStates, later_ids: Container[str]) -> None:
+    """Keep the later enforcements, and the later targets of the others, whose logins would lose their second factor."""
+    async for name in iter_time_sliced(await mfa.list_changed(ENFORCEMENT_PREFIX)):
+        key = ENFORCEMENT_PREFIX + name
+        saved, current = (view.get_cached(key, decode_enforcement) for view in (mfa.restored, mfa.current))
+        if saved is not None and current is not None:
+            targets = {
+                field: (*getattr(saved, field), *(each for each in getattr(current, field) if each in later_ids))
+                for field in _ENFORCEMENT_TARGETS
+            }
+            with mfa.restored.transaction() as tx:
+                tx.put(key, encode(replace(saved, **targets)))
     for name in await mfa.copy_later(ENFORCEMENT_PREFIX):
         mfa.report(Outcome.KEPT, f"login-enforcement/{unquote(name)}")

@@ -65,7 +65,7 @@ class NamespaceContents:
     async def keep_credentials(self, child_paths: Iterable[str], later_ids: set[str]) -> None:
         """Copy the current credentials. `child_paths` are those of the current child namespaces.
 
-        `later_ids` has the entities that the snapshot lacks, and gets those of this namespace.
+        `later_ids` has the entities, groups and mount accessors that the snapshot lacks, and gets this namespace's.
         """
         states = self._states
         await states.copy(*TABLE_PREFIXES)
@@ -91,6 +91,7 @@ class NamespaceContents:
         await self._keep_later_policies()
         await self._keep_external_keys()
         await states.copy_existing(external.PREFIX, CHANGE_MARKER_PREFIX)
+        later_ids.update(mount.accessor for uuid, mount in enabled.items() if uuid not in self._snapshot_mounts)
         await keep_people(states, {mount.accessor for mount in enabled.values()}, emptied, later_ids)
         async for mount in iter_time_sliced(mounts):
             if mount.is_auth:  # it may be in the trash, or on its way there

@@ -313,6 +313,25 @@ async def test_enforcements_of_both_states_apply(root_node):
     assert (await node.request("list", "identity/mfa/login-enforcement")).data["keys"] == ["later", "saved"]
 
 
+@pytest.mark.parametrize("field", ["auth_method_accessors", "identity_entity_ids", "identity_group_ids"])
+async def test_enforcement_becomes_the_snapshots_but_still_covers_its_later_targets(node, field):
+    async def create_target(name: str) -> str:
+        if field != "auth_method_accessors":
+            return (await node.write(f"identity/{field.split('_')[1]}", name=name)).data["id"]
+        await node.write(f"sys/auth/{name}", type="userpass")
+        return (await node.read("sys/auth"))[f"{name}/"]["accessor"]
+
+    path = "identity/mfa/login-enforcement/staff"
+    method_id = (await node.write("identity/mfa/method/totp", issuer="i")).data["method_id"]
+    removed, added = [await create_target(name) for name in ("removed", "added")]
+    await node.write(path, mfa_method_ids=[method_id], **{field: [removed]})
+    archive = await node.save()
+    later = await create_target("later")
+    await node.write(path, mfa_method_ids=[method_id], **{field: [added, later]})
+    await node.restore(archive)
+    assert (await node.read(path))[field] == [removed, later]
+
+
 async def test_oidc_keys_and_clients_stay_as_they_are_and_deleted_ones_return(node):
     async def read_key_ids() -> set[str]:
         return {key["kid"] for key in msgspec.json.decode((await node.request("read", keys_path)).raw.body)["keys"]}
