@@ -1,10 +1,11 @@
 """A complete in-process node on a single-member Raft store, which tests call without HTTP."""
 
 import time
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 
+import msgspec
 from support.harness.polling import wait_until
 from support.servers.server import free_port
 
@@ -17,6 +18,7 @@ from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.seals.registry import create_seal
 from strongroom_node.storages.raft import create_raft_member
+from strongroom_storage.errors import StorageError
 
 
 class RaftNode:
@@ -39,7 +41,6 @@ class RaftNode:
         )
         self.store = store
         self.token = self.share = ""
-        self._secrets_mount = "cubbyhole"
 
     @property
     def cluster(self):
@@ -84,8 +85,14 @@ class RaftNode:
 
     async def use_kv(self) -> None:
         """Let `put` and `get` use a KV mount. A restore leaves the cubbyhole as it is, like its token."""
-        await self.request("update", "sys/mounts/data", type="kv")
-        self._secrets_mount = "data"
+        await self.request("update", "sys/mounts/restored-data", type="kv")
+
+    @property
+    def _secrets_mount(self) -> str:
+        with suppress(StorageError):
+            if self.core.components.mounts.get("restored-data/") is not None:
+                return "restored-data"
+        return "cubbyhole"
 
     async def put(self, name: str, value: str) -> None:
         await self.request("update", f"{self._secrets_mount}/{name}", value=value)
@@ -99,7 +106,7 @@ class RaftNode:
         if error is not None:
             assert not error.messages, error
             return None
-        return response.data["value"]
+        return msgspec.json.decode(msgspec.json.encode(response.data["value"]))
 
 
 @asynccontextmanager

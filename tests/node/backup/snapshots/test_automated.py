@@ -114,6 +114,7 @@ async def test_scheduler_runs_as_a_background_task_of_the_active_node(node):
 
 
 async def test_automated_snapshot_can_be_restored(node):
+    await node.use_kv()
     await node.put("k", "saved")
     await configure(node)
     await node.auto.take_snapshot("daily")

@@ -340,16 +340,16 @@ async def test_read_that_spans_a_restore_is_rejected(node, archive, monkeypatch)
     async def run_and_restore(request):
         nonlocal restored
         response = await run(request)
-        if request.path == "cubbyhole/k" and not restored:
+        if request.path == "restored-data/k" and not restored:
             restored = True
             await node.cluster.restorer.restore(Body(archive), is_forced=False, amend=lambda _job: asyncio.sleep(0))
         return response
 
     monkeypatch.setattr(node.cluster.forwarder, "_run", run_and_restore)
-    error = await node.expect_error("read", "cubbyhole/k")
+    error = await node.expect_error("read", "restored-data/k")
     assert isinstance(error, Unavailable)
     assert "restored during" in error.messages[0]
-    assert (await node.request("read", "cubbyhole/k")).data == {"value": "saved"}
+    assert await node.get("k") == "saved"
 
 
 async def test_active_node_background_tasks_restart_after_a_restore(node, archive):

@@ -78,6 +78,7 @@ async def test_concurrent_saves_are_bounded(node):
 
 
 async def test_snapshot_excludes_writes_made_after_it_started(node):
+    await node.use_kv()
     await node.put("k", "saved")
     stream = await open_stream(node)
     first = await anext(stream)

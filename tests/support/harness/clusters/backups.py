@@ -125,6 +125,7 @@ async def running_backed_up_node(folder, node_options=None, **schedule):
     node = BackedUpNode(folder / "n0", seal=create_static_seal(), **node_options or {})
     await node.start()
     try:
+        await node.use_kv()
         await node.configure(**{"retain": 1} | schedule)
         await node.settle()
         yield node
