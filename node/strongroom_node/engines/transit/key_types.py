@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 
-from strongroom_node.engines.transit.crypto.xchacha import XChaCha20Poly1305
+from strongroom_node.engines.transit.xchacha import XChaCha20Poly1305
 
 
 class AEADCipher(Protocol):

@@ -19,10 +19,10 @@ from strongroom_node.engines.transit.batch import (
     run_single_job,
 )
 from strongroom_node.engines.transit.crypto.material import KeyVersion
+from strongroom_node.engines.transit.crypto.signature_options import HASH_DEFAULT, HASHES
 from strongroom_node.engines.transit.encrypt import KEY_NOT_FOUND
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.record import TransitKey
-from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, HASHES
 from strongroom_node.engines.transit.wire_format import decode_base64_field, join_versioned, split_versioned
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Int, Text

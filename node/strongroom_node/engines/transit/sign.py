@@ -24,18 +24,18 @@ from strongroom_node.engines.transit.batch import (
 )
 from strongroom_node.engines.transit.crypto.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.crypto.external import ExternalVersion
-from strongroom_node.engines.transit.decrypt import VERSION_TOO_OLD
-from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.key_types import KeyFamily
-from strongroom_node.engines.transit.mac import INPUT_ERROR_PREFIX, parse_mac_algorithm, prepare_verify_mac
-from strongroom_node.engines.transit.record import TransitKey
-from strongroom_node.engines.transit.signature_options import (
+from strongroom_node.engines.transit.crypto.signature_options import (
     HASH_DEFAULT,
     MU_HASH,
     MU_REQUIREMENTS_ERROR,
     SignatureOptions,
     parse_signature_options,
 )
+from strongroom_node.engines.transit.decrypt import VERSION_TOO_OLD
+from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.key_types import KeyFamily
+from strongroom_node.engines.transit.mac import INPUT_ERROR_PREFIX, parse_mac_algorithm, prepare_verify_mac
+from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field, join_versioned, split_versioned
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text, Unsupported

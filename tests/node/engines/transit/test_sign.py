@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
 from support.harness.transit import b64
 
-from strongroom_node.engines.transit.signature_options import HASHES
+from strongroom_node.engines.transit.crypto.signature_options import HASHES
 
 CURVES = {"ecdsa-p256": (ec.SECP256R1(), 32), "ecdsa-p384": (ec.SECP384R1(), 48), "ecdsa-p521": (ec.SECP521R1(), 66)}
 INPUT = b64(b"hello")

@@ -16,9 +16,9 @@ from strongroom_node.engines.transit.crypto.asymmetric import (
 )
 from strongroom_node.engines.transit.crypto.derivation import compute_hmac_sha256, derive_key_bytes
 from strongroom_node.engines.transit.crypto.material import CipherVersion, KeyVersion, VersionRecord
+from strongroom_node.engines.transit.crypto.signature_options import HASHES, SignatureOptions
 from strongroom_node.engines.transit.key_types import KEY_TYPES
 from strongroom_node.engines.transit.record import HKDF, TransitKey
-from strongroom_node.engines.transit.signature_options import HASHES, SignatureOptions
 
 VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "transit.json").read_text())
 KEY = TransitKey(id="", type="aes256-gcm96", creation_times=(0,))

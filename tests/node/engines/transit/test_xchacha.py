@@ -5,7 +5,7 @@ from cryptography.exceptions import InvalidTag
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.engines.transit.crypto.xchacha import XChaCha20Poly1305
+from strongroom_node.engines.transit.xchacha import XChaCha20Poly1305
 
 KEY = bytes(range(32))
 NONCE = bytes(range(24))

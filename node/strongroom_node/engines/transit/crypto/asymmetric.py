@@ -21,9 +21,9 @@ from strongroom_node.engines.transit.crypto.material import (
     RandomBytesFunction,
     VersionRecord,
 )
+from strongroom_node.engines.transit.crypto.signature_options import SALT_AUTO, SALT_HASH, SignatureOptions
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
 from strongroom_node.engines.transit.record import TransitKey
-from strongroom_node.engines.transit.signature_options import SALT_AUTO, SALT_HASH, SignatureOptions
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.crypto.mldsa import MLDSAPrivateKey, MLDSAPublicKey
 from strongroom_node.sdk.errors import BadRequest

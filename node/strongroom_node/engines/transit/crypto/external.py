@@ -19,8 +19,8 @@ from strongroom_node.engines.transit.crypto.asymmetric import (
     load_public_key,
 )
 from strongroom_node.engines.transit.crypto.material import KeyVersion, VersionRecord
+from strongroom_node.engines.transit.crypto.signature_options import SignatureOptions
 from strongroom_node.engines.transit.key_types import EXTERNAL_TYPE, HMAC_KEY_BYTES, KEY_TYPES
-from strongroom_node.engines.transit.signature_options import SignatureOptions
 from strongroom_node.sdk.crypto.mldsa import MLDSAPublicKey, get_parameter_set
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.external_keys import ExternalKeyReplaced, ExternalKeys, SignatureScheme

@@ -12,9 +12,9 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.hmac import HMAC
 
 from strongroom_node.engines.transit.crypto.derivation import NONCE_KEY_BYTES, derive_convergent_nonce, derive_key_bytes
+from strongroom_node.engines.transit.crypto.signature_options import HASHES
 from strongroom_node.engines.transit.key_types import KEY_TYPES, AEADCipher, KeyType
 from strongroom_node.engines.transit.record import TransitKey
-from strongroom_node.engines.transit.signature_options import HASHES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes
 

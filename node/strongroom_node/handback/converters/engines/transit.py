@@ -15,7 +15,7 @@ from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.mac import HMACItem
 from strongroom_node.engines.transit.record import BackupInfo, Config, TransitKey
 from strongroom_node.engines.transit.sign import SignItem, VerifyItem
-from strongroom_node.engines.transit.signature_options import SignatureOptions
+from strongroom_node.engines.transit.crypto.signature_options import SignatureOptions
 from strongroom_node.engines.transit.wrapping import WRAPPING_KEY
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.items import HandbackItem
