@@ -7,6 +7,7 @@ from strongroom_cluster.command import decode_write
 from strongroom_cluster.history import ApplyTimes, LogHistory
 from strongroom_cluster.shipping.local_keys import SITE_PREFIX
 from strongroom_cluster.traces import REQUEST_TAG_PREFIX
+from strongroom_node.backup.lineage import PREFIX as LINEAGE_PREFIX
 from strongroom_node.backup.snapshots.layout import DOWNLOAD_KEY, PROGRESS_PREFIX, ROLL_LOCK_KEY, STATUS_PREFIX
 from strongroom_storage.entry import NAMESPACE_PREFIX
 
@@ -25,6 +26,7 @@ _BOOKKEEPING_PREFIXES: Final = (
     b"namespaces/due/",
     b"namespaces/ledger/",
     b"core/raft/nodes/",
+    LINEAGE_PREFIX.encode(),
     ROLL_LOCK_KEY.encode(),
     b"core/raft/verify/",
     STATUS_PREFIX.encode(),
