@@ -31,7 +31,7 @@ SINGLE_VALUES = {
     "it selects or fills in the text that is split": """auth/aws:role_tag auth/jwt:groups_claim
         auth/ldap:password_policy engines/database:reassign_to engines/ldap:userattr engines/ldap:username
         engines/identity:alias_mount_accessor
-        engines/nomad:token system:accessor system:caller system:mount system:name system:path""",
+        engines/nomad:token system:accessor system:caller system:credentials system:mount system:name system:path""",
 }
 """The fields that the search finds although they hold no list, by reason."""
 
