@@ -37,7 +37,9 @@ class ApplicationDatabase:
 def running_application_database() -> Iterator[ApplicationDatabase]:
     with running_postgres() as server:
         with closing(psycopg2.connect(server.url)) as connection, connection, connection.cursor() as cursor:
-            cursor.execute("CREATE ROLE app LOGIN")
+            with (server.home / "data/pg_hba.conf").open("a") as rules:  # a node may have any loopback address
+                rules.write("host all all 127.0.0.0/8 scram-sha-256\n")
+            cursor.execute("SELECT pg_reload_conf(); CREATE ROLE app LOGIN")
             for name in ("manager", "second"):
                 cursor.execute(f"CREATE ROLE {name} LOGIN CREATEROLE PASSWORD 'initial' IN ROLE pg_signal_backend")
                 cursor.execute(f"GRANT app TO {name} WITH ADMIN OPTION")
