@@ -7,6 +7,7 @@ from strongroom_node.differences import engines
 from strongroom_node.engines.transit import gojson
 from strongroom_node.engines.transit.batch import BatchItem
 from strongroom_node.engines.transit.crypto.material import VersionRecord
+from strongroom_node.engines.transit.crypto.signature_options import SignatureOptions
 from strongroom_node.engines.transit.decrypt import DecryptItem, ParsedCiphertext
 from strongroom_node.engines.transit.encrypt import EncryptionTarget, EncryptItem
 from strongroom_node.engines.transit.engine import CONFIG, KEYS, ROTATION_INDEX, VERSIONS
@@ -15,7 +16,6 @@ from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.mac import HMACItem
 from strongroom_node.engines.transit.record import BackupInfo, Config, TransitKey
 from strongroom_node.engines.transit.sign import SignItem, VerifyItem
-from strongroom_node.engines.transit.crypto.signature_options import SignatureOptions
 from strongroom_node.engines.transit.wrapping import WRAPPING_KEY
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.items import HandbackItem
