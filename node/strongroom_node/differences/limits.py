@@ -31,6 +31,14 @@ ROLE_DEFAULT_POLICY: Final = Difference(
     takeover=Effect(Action.REPORT, "its new tokens lack the default policy: {product} ignored token_no_default_policy"),
     handback=Effect(Action.REPORT, "{product} ignores its token_no_default_policy, unless it disallows default too"),
 )
+ROLE_TOKEN_TTLS: Final = Difference(
+    request="The TTL of a token from a token role with `token_ttl` or `token_max_ttl`",
+    strongroom="Limited",
+    vault="Not limited: both fields are ignored",
+    openbao="Not limited: both fields are ignored",
+    takeover=NO_EFFECT,
+    handback=Effect(Action.CONSENT, "{product} ignores its token_ttl and token_max_ttl, so tokens last longer", "ttl"),
+)
 ROLE_TOKEN_RENEWAL: Final = Difference(
     request="Renew a token role's token beyond the `period` or `explicit_max_ttl` that its creator requested",
     strongroom="Limited",

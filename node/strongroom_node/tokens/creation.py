@@ -231,11 +231,12 @@ def _apply_lifetime(
     entry: TokenEntry, token_request: TokenRequest, parent: TokenEntry, role: TokenRole | None, context: CreationContext
 ) -> TokenDraft:
     explicit_max, period, warnings = _apply_role_limits(token_request, role)
-    ttl, is_root = token_request.ttl, ROOT_POLICY in entry.policies
+    ttl = token_request.ttl or (0.0 if role is None else role.token_ttl)
+    max_ttl = 0.0 if role is None else role.token_max_ttl
     expire_time = 0.0
-    if period > 0 or ttl > 0 or not is_root:
+    if period > 0 or ttl > 0 or max_ttl > 0 or ROOT_POLICY not in entry.policies:
         granted_ttl = compute_ttl(
-            RequestedTTL(ttl=ttl, period=period, explicit_max_ttl=explicit_max),
+            RequestedTTL(ttl=ttl, period=period, max_ttl=max_ttl, explicit_max_ttl=explicit_max),
             context.limits,
             context.now,
             context.now,

@@ -211,7 +211,10 @@ async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: To
         raise BadRequest(f'failed to renew entry: original token role "{entry.role}" could not be found, not renewing')
     require_still_granted(entry.policies, is_granted=lambda name: is_policy_permitted(role, name))
     return RequestedTTL(
-        ttl=entry.ttl, period=role.token_period or entry.period, explicit_max_ttl=role.token_explicit_max_ttl
+        ttl=entry.ttl,
+        period=role.token_period or entry.period,
+        max_ttl=role.token_max_ttl,
+        explicit_max_ttl=role.token_explicit_max_ttl,
     )
 
 

@@ -41,6 +41,8 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The deprecated fields `period`, `explicit_max_ttl` and `bound_cidrs` are returned on reads if they were set."""
     explicit_max_ttl: float = 0.0
     bound_cidrs: tuple[str, ...] = ()
+    token_ttl: float = 0.0
+    token_max_ttl: float = 0.0
 
     @property
     def restricts_policies(self) -> bool:
@@ -91,6 +93,8 @@ FIELDS: Final[dict[str, Field]] = {
         ignores_null=True,
         options=("default-service", "default-batch", "service", "batch"),
     ),
+    "token_ttl": Duration("TTL of tokens whose request names none."),
+    "token_max_ttl": Duration("Maximum lifetime of tokens, including renewals. For periodic ones, of each period."),
     "token_period": Duration(
         "Renewal period. If set, tokens are periodic and can be renewed indefinitely.", alias_of=("period",)
     ),
@@ -122,7 +126,7 @@ def update_role(role: TokenRole, request: Request, mount_max_ttl: float) -> tupl
 
 def _parse_changes(request: Request) -> tuple[dict[str, Any], list[str]]:
     changes: dict[str, Any] = {}
-    for name in ("orphan", "renewable", "token_num_uses", "token_no_default_policy"):
+    for name in ("orphan", "renewable", "token_ttl", "token_max_ttl", "token_num_uses", "token_no_default_policy"):
         if request.has(name):
             changes[name] = request.get(name)
     if request.has("allowed_policies"):
@@ -168,6 +172,10 @@ def describe_role(role: TokenRole) -> dict[str, Any]:
         "token_explicit_max_ttl": int(role.token_explicit_max_ttl),
         "token_no_default_policy": role.token_no_default_policy,
     }
+    if role.token_ttl:
+        data["token_ttl"] = int(role.token_ttl)
+    if role.token_max_ttl:
+        data["token_max_ttl"] = int(role.token_max_ttl)
     if role.token_num_uses:
         data["token_num_uses"] = role.token_num_uses
     if role.token_bound_cidrs:

@@ -157,6 +157,13 @@ async def test_token_role_with_a_limit_issues_only_service_tokens(node, tmp_path
     assert list_changed(returned, "becomes service") == limited.keys()
 
 
+async def test_token_role_with_ttls_needs_consent(node, tmp_path):
+    limited = {f"auth/token/roles/{field}": {field: 60} for field in ("token_ttl", "token_max_ttl")}
+    await write_all(node, limited | {"auth/token/roles/plain": {}})
+    returned = await hand_back_node(node, tmp_path)
+    assert returned.omitted.keys() == {f"{path}/ttl" for path in limited}
+
+
 async def test_roles_whose_input_the_target_reads_differently_are_named(node, tmp_path):
     roles = {
         "mapped": {"claim_mappings": {"run_id": "run", "sub": "user"}},

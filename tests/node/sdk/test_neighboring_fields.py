@@ -25,6 +25,7 @@ async def node():
         ("auth/token/create-orphan", {"allowed_policies": "app"}, "policies"),
         ("auth/token/roles/a", {"policies": "app"}, "allowed_policies"),
         ("auth/token/roles/a", {"token_policies": "app"}, "allowed_policies"),
+        ("auth/token/roles/a", {"ttl": "1h"}, "token_ttl"),
         ("auth/approle/role/a", {"ttl": "1h"}, "token_ttl"),
         ("auth/approle/role/a", {"max_ttl": "1h"}, "token_max_ttl"),
     ],
@@ -40,9 +41,8 @@ async def test_restriction_under_a_neighbors_name_is_rejected(node, path, body, 
         ("auth/token/create", {"token_policies": "app", "policies": "app"}),
         ("sys/auth/approle/tune", {"type": "approle"}),
         ("auth/approle/role/a", {"ttl": "1h", "secret_id_ttl": "1h"}),
-        ("auth/token/roles/a", {"token_ttl": 60, "token_max_ttl": 60}),
     ],
-    ids=["unset", "also under its own name", "no restriction", "one of two candidates", "Terraform"],
+    ids=["unset", "also under its own name", "no restriction", "one of two candidates"],
 )
 async def test_field_under_a_neighbors_name_is_accepted(node, path, body):
     await node.request("update", path, "root", body)

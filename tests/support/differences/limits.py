@@ -40,6 +40,17 @@ def prepare_batch_mount_uses(source, last_write):
     return observe
 
 
+@probe(limits.ROLE_TOKEN_TTLS, "auth/token/roles/{}", cases=("token_ttl", "token_max_ttl"), is_ours_only=True)
+def prepare_role_token_ttls(source, field):
+    source.post(f"auth/token/roles/{field}", allowed_policies="a", **{field: 600})
+
+    def observe(server):
+        auth = server.post(f"auth/token/create/{field}")["auth"]
+        return "Limited" if auth["lease_duration"] <= 600 else "Not limited"
+
+    return observe
+
+
 @probe(limits.ROLE_DEFAULT_POLICY, "auth/token/roles/no-default")
 def prepare_role_default_policy(source):
     source.post("auth/token/roles/no-default", token_no_default_policy=True)

@@ -81,7 +81,7 @@ _NAMES_BY_TYPE: Final = {
         accessor after allowed_entity_aliases allowed_policies allowed_policies_glob bound_cidrs disallowed_policies
         disallowed_policies_glob display_name entity_alias explicit_max_ttl increment lease limit no_default_policy
         no_parent num_uses orphan path_suffix period policies renewable token_bound_cidrs token_explicit_max_ttl
-        token_no_default_policy token_num_uses token_period token_type ttl type
+        token_max_ttl token_no_default_policy token_num_uses token_period token_ttl token_type ttl type
     """,
     "auth/userpass": f"{_TOKEN_FIELDS} after bound_cidrs limit max_ttl policies ttl",
     "aws": """

@@ -38,9 +38,6 @@ _AFFIXES: Final = re.compile(r"^(?:token_|secret_id_|bound_|allowed_|default_|ex
 _UNSET_VALUES: Final = (*_EMPTY_VALUES, 0, "0", "0s")
 """Clients that share one structure between paths send these for the fields of the other paths."""
 
-_ACCEPTED_NEIGHBORS: Final = frozenset({("token_max_ttl", "token_explicit_max_ttl")})
-"""Terraform's provider documents `token_max_ttl` for a token role, which has only the second field."""
-
 
 def reject_misspelled_restrictions(data: Mapping[str, Any], known_names: Collection[str]) -> None:
     """Raise BadRequest if an unknown field has a value, and its name is nearly that of a restriction."""
@@ -65,6 +62,6 @@ def _find_neighbor(name: str, data: Mapping[str, Any], known_names: Collection[s
         return None
     stem = _AFFIXES.sub("", name)
     fields = [field for field in known_names if stem in field and _AFFIXES.sub("", field) == stem]
-    if any(data.get(field) not in _UNSET_VALUES or (name, field) in _ACCEPTED_NEIGHBORS for field in fields):
+    if any(data.get(field) not in _UNSET_VALUES for field in fields):
         return None
     return min(fields, key=len, default=None)

@@ -35,6 +35,7 @@ INDEPENDENT_FIELDS = {
     "sets what no other field of the path sets": {
         r"/auth/.+": "token_strictly_bind_ip",
         r"/auth/(jwt|oidc)/.+": "oidc_public_device_client callback_mode oidc_disable_confirmation poll_interval",
+        r"/auth/token/roles/{}": "token_ttl token_max_ttl",
         r"/auth/userpass/users/.+": "current_password",
         r"/aws/static-roles/{}": "keys",
         r"/sys/storage/raft/snapshot(-force)?": "exact",

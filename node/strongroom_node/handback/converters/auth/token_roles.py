@@ -15,7 +15,7 @@ _ROLE: Final = Layout(
     copied="name allowed_policies allowed_policies_glob disallowed_policies disallowed_policies_glob orphan renewable "
     "allowed_entity_aliases path_suffix token_num_uses token_bound_cidrs token_no_default_policy bound_cidrs",
     durations="token_period token_explicit_max_ttl period explicit_max_ttl",
-    custom="token_type",
+    custom="token_type token_ttl token_max_ttl",
 )
 
 
@@ -33,5 +33,7 @@ def convert_roles(namespace: HandbackNamespace) -> None:
                 namespace.handback.report_difference(limits.BATCH_TOKEN_LIMITS, item, limits=names)
             if role.token_no_default_policy and not role.restricts_policies:
                 namespace.handback.report_difference(limits.ROLE_DEFAULT_POLICY, item)
+            if role.token_ttl or role.token_max_ttl:
+                namespace.handback.report_difference(limits.ROLE_TOKEN_TTLS, item)
             fields = _ROLE.encode(role) | {"token_type": TOKEN_TYPES.index(token_type)}
             item.put(f"sys/token/roles/{record.name}", fields)
