@@ -364,8 +364,12 @@ def _resolve_role_policies(token_request: TokenRequest, parent: TokenEntry, role
 
 
 def is_policy_permitted(role: TokenRole, name: str) -> bool:
-    """Return whether a role's policy lists let a token have a policy."""
-    if name in role.disallowed_policies or matches_any(name, role.disallowed_policies_glob):
+    """Return whether a role's policy lists let an existing token keep a policy.
+
+    Disallowing `*` only closes the role to new tokens. The SCIM guide does that, and renews the role's one token.
+    """
+    disallowed_globs = tuple(glob for glob in role.disallowed_policies_glob if glob != "*")
+    if name in role.disallowed_policies or matches_any(name, disallowed_globs):
         return False
     if not (role.allowed_policies or role.allowed_policies_glob):
         return True

@@ -466,6 +466,7 @@ async def test_mapped_user_who_loses_a_policy_loses_their_tokens(logins, method,
         ("token role", {"allowed_policies": "all,wiki", "disallowed_policies": "default"}, True),
         ("token role", {"allowed_policies": "", "allowed_policies_glob": "a*"}, True),
         ("token role", {"allowed_policies": ""}, True),
+        ("token role", {"disallowed_policies_glob": "*"}, True),  # the SCIM guide closes its role like this
     ],
 )
 async def test_token_is_not_renewed_with_a_policy_that_its_role_has_lost(logins, kind, fields, is_renewed):
