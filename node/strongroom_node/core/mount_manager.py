@@ -60,6 +60,7 @@ class MountManager:
         """Write a mount's new settings, and close its engine so that the next instance uses them."""
         if after.plugin_version != before.plugin_version:
             await self._components.plugins.check_runnable(after)
+        await self._components.deletions.retain_max_ttl(before, after)
         await self._components.mounts.replace(before, after)
         self._components.router.refresh()
 

@@ -110,6 +110,27 @@ async def test_tombstone_is_kept_for_the_longest_ttl(logins, tuned_days, later_d
     assert list_tombstones() == []
 
 
+@pytest.mark.parametrize("path", ["auth/approle/role/a", "sys/auth/approle"])
+@pytest.mark.parametrize("later_ttl", ["24h", "system"])
+async def test_token_from_before_a_lower_max_ttl_does_not_outlive_its_tombstone(logins, path, later_ttl):
+    await logins.write("sys/auth/approle/tune", default_lease_ttl="2160h", max_lease_ttl="2160h")
+    token = await logins.issue("role")
+    await logins.write("sys/auth/approle/tune", default_lease_ttl="1h", max_lease_ttl=later_ttl)
+    await logins.delete(path)
+    await logins.run_due_work(89 * DAY_SECONDS)
+    assert await logins.list_valid(token) == []
+    await logins.run_due_work(2 * DAY_SECONDS)
+    assert [key for key in list_keys(logins.node) if "batch" in key and "lease/" in key] == []
+
+
+async def test_token_from_before_a_lower_server_limit_does_not_outlive_its_tombstone(logins):
+    token = await logins.issue("role")
+    logins.node.core.components.mounts.default_limits = TTLLimits(3600, 3600)
+    await logins.delete(RECORDS["role"] + "a")
+    await logins.run_due_work(31 * DAY_SECONDS)
+    assert await logins.list_valid(token) == []
+
+
 async def test_expiry_of_a_tombstone_leaves_the_later_ones_in_force(logins):
     await logins.issue("role")
     await logins.delete(RECORDS["role"] + "a")

@@ -8,6 +8,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_node.core.config import SYSTEM_TTL_SECONDS
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.mounts.user_aliases import RETENTION_SECONDS, UserAliases
 from strongroom_node.expiration.ended_tokens import remove_tokens
@@ -37,6 +38,9 @@ TASK_KIND: Final = "remove-tokens"
 """A task is named after its auth mount, or has a prefix below. Version 0.10 would fail at a further kind of task."""
 _ALIAS_TASK_PREFIX: Final = "sys/alias/"
 _BATCH_TASK_PREFIX: Final = "sys/batch/"
+
+_FORMER_TTL_NAME: Final = "former-max-ttl"
+"""A batch task without a tombstone. It is due when the tokens of a mount's former, higher max TTL have expired."""
 
 _CLOCK_SKEW_SECONDS: Final = 600.0
 """How much longer a batch token's tombstone stays, because a node whose clock is behind still accepts the token."""
@@ -91,12 +95,25 @@ class DeletionService:
         await tx.commit()
 
     def _put_batch_tombstone(self, tx: Transaction, mount: Mount, field: str, name: str) -> None:
-        now = self._tokens.now()
-        key = self._tokens.batch_tombstones.put(tx, TokenSelector(mount.path, field), name, now)
-        # A token may be from before the mount was tuned, or from before an earlier tombstone with a longer TTL.
-        max_ttl = max(self._mounts.get_mount_ttl_limits(mount).max, self._mounts.default_limits.max)
-        earlier_task = self._tasks.get(self._build_task_key(_BATCH_TASK_PREFIX + key))
-        due_time = max(now + max_ttl + _CLOCK_SKEW_SECONDS, 0.0 if earlier_task is None else earlier_task.at)
+        key = self._tokens.batch_tombstones.put(tx, TokenSelector(mount.path, field), name, self._tokens.now())
+        self._schedule_batch_expiry(tx, mount, key)
+
+    async def retain_max_ttl(self, before: Mount, after: Mount) -> None:
+        """Keep later tombstones until an auth method's existing batch tokens expire, if a tune lowers its max TTL."""
+        if before.is_auth and self._get_batch_ttl_bound(after) < self._get_batch_ttl_bound(before):
+            with self._tombstones.view.transaction() as tx:
+                self._schedule_batch_expiry(tx, before, before.path + _FORMER_TTL_NAME)
+            await tx.commit()
+
+    def _get_batch_ttl_bound(self, mount: Mount) -> float:
+        # A token may be from before the mount or the server got a maximum of its own.
+        return max(mount.config.max_lease_ttl, self._mounts.default_limits.max, SYSTEM_TTL_SECONDS)
+
+    def _schedule_batch_expiry(self, tx: Transaction, mount: Mount, key: str) -> None:
+        due_time = self._tokens.now() + self._get_batch_ttl_bound(mount) + _CLOCK_SKEW_SECONDS
+        for earlier_key in (key, mount.path + _FORMER_TTL_NAME):
+            if (task := self._tasks.get(self._build_task_key(_BATCH_TASK_PREFIX + earlier_key))) is not None:
+                due_time = max(due_time, task.at)
         self._schedule(tx, _BATCH_TASK_PREFIX + key, due_time)
 
     def end_entity_access(self, tx: Transaction, entity: Entity) -> None:
