@@ -217,6 +217,11 @@ def test_denial_that_loses_to_an_overlapping_grant_needs_the_printed_rule(grant,
     assert not list_mistakes(text + rule(intersection, "read"))
 
 
+@pytest.mark.parametrize(("grant", "denial"), [("auth/*", "+/+/config"), ("system/*", "+/data/hr/*")])
+def test_denial_that_can_mean_the_paths_of_an_overlapping_grant_is_a_mistake(grant, denial):
+    assert list_mistakes(rule(grant, "read") + rule(denial, "deny"))
+
+
 @pytest.mark.parametrize("restriction", [MFA, NO_TTL])
 def test_condition_or_constraint_that_loses_to_an_overlapping_grant_is_a_mistake(restriction):
     (mistake,) = list_mistakes(rule("kv/a/*", "update") + rule(PROD, "update", restriction))
@@ -235,6 +240,7 @@ def test_condition_or_constraint_that_loses_to_an_overlapping_grant_is_a_mistake
         rule("kv/a/*", "read") + rule("kv/a/p*", "deny") + rule(PROD, "deny"),
         rule("kv/*", "read") + rule("kv/+/p*", "deny") + rule("+/+/prod/*", "deny"),
         rule("secret/metadata/hr/", "deny"),
+        *(rule(f"{name}/*", "read") + rule("+/data/hr/*", "deny") for name in ("auth", "cubbyhole", "identity", "sys")),
         rule("secret/data/hr/", "deny") + rule("secret/data/hr/*", "deny"),
     ],
 )

@@ -15,6 +15,10 @@ from strongroom_node.policy.rules import PathRule
 _TEMPLATE_WITH_SLASH: Final = re.compile(r"\{\{[^{}/]*+/")
 """A slash in a metadata key separates no segments, so such a rule cannot be compared by its text."""
 
+_ROUTE_OF_ANY_MOUNT: Final = re.compile(r"\+/\w")
+_BUILTIN_PREFIXES: Final = ("auth/", "cubbyhole/", "identity/", "sys/")
+"""The `+` of `+/data/hr/*` stands for a mount or a namespace, so `sys/data/hr/*` is not a path that it should cover."""
+
 
 def list_overridden_restrictions(rules: Sequence[PathRule]) -> list[str]:
     """Describe each such pair for whose intersection the policy has no rule. A template counts as its text."""
@@ -37,8 +41,9 @@ def _iter_overlaps(rules: Sequence[PathRule]) -> Iterator[tuple[PathRule, str, s
     for restriction in islice(filter(may_be_outranked, rules), RESTRICTIONS_CHECKED_MAX):
         priority = compute_priority(restriction.path)
         harmless_paths = denied_paths if restriction.capabilities & DENY else restricted_paths
+        harmless_prefixes = _BUILTIN_PREFIXES if _ROUTE_OF_ANY_MOUNT.match(restriction.path) else ()
         for grant, grant_priority in grants.items():
-            if grant_priority > priority and grant not in harmless_paths:
+            if grant_priority > priority and grant not in harmless_paths and not grant.startswith(harmless_prefixes):
                 overlap = intersect_patterns(restriction.path, grant)
                 if overlap is not None and overlap[0] not in paths:  # which has the inner one of two nested rules
                     yield restriction, grant, *overlap
