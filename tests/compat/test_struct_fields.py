@@ -36,6 +36,9 @@ IGNORABLE = "ignorable"
 RENAMED_TYPES: dict[str, str | None] = {
     "strongroom_node.ha.clock.monitor._ClockReport": "strongroom_node.ha.peers.report.PeerReport",
     "strongroom_node.engines.pki.x509.name_syntax.ParsedName": "strongroom_node.sdk.names.hosts.ParsedName",
+    "strongroom_node.engines.transit.signature_options.SignatureOptions": (
+        "strongroom_node.engines.transit.crypto.signature_options.SignatureOptions"
+    ),
     "strongroom_node.sdk.acme._errors.ProblemDocument": "strongroom_node.sdk.acme.errors.ProblemDocument",
     "strongroom_node.sdk.acme._limits.Delay": "strongroom_node.sdk.acme.limits.Delay",
     "strongroom_node.sdk.acme._resources.ACMEAccount": "strongroom_node.sdk.acme.resources.ACMEAccount",
