@@ -107,6 +107,5 @@ def _resolve_file(options: Mapping[str, str]) -> tuple[Mapping[str, str], file.A
     if not configured_path:
         return options, file.AllowedDirectories()
     path = Path(configured_path).resolve()
-    # Opening the file reports a directory that cannot be inspected.
-    directory = next((parent for parent in path.parents if path_exists(parent, on_error=False)), path)
+    directory = next((parent for parent in path.parents if path_exists(parent)), path)
     return {**options, "file_path": str(path)}, file.AllowedDirectories((directory,))
