@@ -96,7 +96,9 @@ class Case:
     async def reset_secrets(self):
         node = self.node
         await node.request("delete", "sys/mounts/kv")
+        await store_policy(node.core.components, "generated", "")  # some generated rules would block the mount
         await node.request("update", "sys/mounts/kv", type="kv-v2")
+        await self.set_policy(self.policy)
         for name in {*LIVE, *REMOVED} - {"b/created"}:
             await put(node, f"kv/{name}", "old")
         for name in ("a/tagged", "a/removed-tagged"):
