@@ -29,7 +29,7 @@ def test_error_names_only_the_missing_internals():
     [
         ("strongroom_storage.mysql_driver", "aiomysql:Connection", "_request_authentication"),
         ("strongroom_storage.mysql_driver", "aiomysql:Connection", "_process_auth"),
-        ("strongroom_node.engines.database.plugins.mysql", "aiomysql:Cursor", "_show_warnings"),
+        ("strongroom_storage.mysql_driver", "aiomysql:Cursor", "_show_warnings"),
         ("strongroom_node.http.server.protocol", "aiohttp.web:RequestHandler", "handle_error"),
         ("strongroom_node.plugin_host.rpc", "grpclib.protocol:Stream", "recv_data"),
         ("strongroom_node.plugin_host.rpc", "grpclib.server:Server", "__init__"),

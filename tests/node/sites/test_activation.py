@@ -16,8 +16,11 @@ pytestmark = pytest.mark.integration
 
 
 async def assert_rejected(pair, path, site, token, cause, **data):
+    def read_data(each):  # a node's first write of any record also starts an era
+        return {key: record for key, record in each.read_records().items() if not key.startswith(b"core/lineage/")}
+
     def read_state():
-        return [(each.read_records(), each.core.replication.store.state) for each in pair.sites]
+        return [(read_data(each), each.core.replication.store.state) for each in pair.sites]
 
     before = read_state()
     with pytest.raises(BadRequest, match=cause):

@@ -66,10 +66,10 @@ def test_cluster_connections_negotiate_the_strongest_key_exchange_group():
 
 
 @pytest.mark.integration
-def test_no_module_restricts_the_tls_key_exchange_groups():
+def test_only_the_listeners_option_restricts_the_tls_key_exchange_groups():
     files = [file for package in ROOT.glob("*/strongroom_*") for file in package.rglob("*.py")]
-    assert files
-    assert [file for file in files if re.search(r"set_ecdh_curve|set_groups", file.read_text())] == []
+    restricting_files = [file for file in files if re.search(r"set_ecdh_curve|set_groups", file.read_text())]
+    assert restricting_files == [ROOT / "node/strongroom_node/http/server/tls.py"]
 
 
 def test_diagnosis_names_the_listeners_without_tls_1_3(monkeypatch):

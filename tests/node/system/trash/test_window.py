@@ -1,5 +1,7 @@
 """Every deletion says whether it can be undone, and is erased in the same way."""
 
+import re
+
 import pytest
 from support.harness.kv_tools import create_token
 from support.harness.namespaces import create_namespaces, list_keys, run_due_work
@@ -19,10 +21,12 @@ KINDS = pytest.mark.parametrize(
     ],
     ids=["secret", "engine", "auth", "namespace"],
 )
+# The tombstone of an auth method, and the task that deletes it, stay until the method's batch tokens have expired.
+BOOKKEEPING = re.compile(r"changed/|counters/|batch-tombstone/|remove-tokens/sys/batch/|namespaces/due/.*/leases$")
 
 
 def list_data_keys(node):
-    return [key for key in list_keys(node) if "changed/" not in key and "counters/" not in key]
+    return [key for key in list_keys(node) if not BOOKKEEPING.search(key)]
 
 
 async def create_team(node):
