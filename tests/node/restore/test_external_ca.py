@@ -40,8 +40,10 @@ async def complete_order(mount) -> str:
 
 
 async def delete_role(mount) -> None:
+    mount.node.clock.advance(1)  # a running task notices only a new due time
     await mount.node.delete("public/role/web")
-    await advance_until(mount.node, lambda: not ORDERS.names(mount.engine.view))
+    view = mount.engine.view
+    await advance_until(mount.node, lambda: not ORDERS.names(view) and not view.walk(SERIES.prefix))
 
 
 async def is_served(node) -> bool:

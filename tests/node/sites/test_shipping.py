@@ -183,7 +183,7 @@ async def test_both_sites_report_an_interrupted_replication(pair):
     for site in pair.sites:
         assert await read_summaries(site.core, "replication_lag", "not_checked") == []
     assert "problems" in await pair.west.read("sys/problems", token=pair.east.token)
-    await pair.east.listener.drain(0)
+    await pair.partition()  # in both directions, because the primary's announcements count as contact too
     for site in pair.sites:
         for _ in range(3):
             site.skew_seconds += 11
