@@ -3,6 +3,7 @@
 import functools
 import gc
 import importlib.metadata
+import logging
 import os
 import signal
 import socket
@@ -259,3 +260,9 @@ def knot() -> Package:
 @pytest.fixture
 def haproxy() -> Package:
     return package("haproxy")
+
+
+@pytest.fixture
+def log_only_errors(_own_logging):
+    """Keep the logs of hundreds of nodes from burying the history that a failure prints."""
+    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))

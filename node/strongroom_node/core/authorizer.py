@@ -17,6 +17,7 @@ from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.mounts.query_routing import RoutedQuery, apply_declaration, find_route, route_query
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.policy import capability
+from strongroom_node.policy.access import Access, decide_operation
 from strongroom_node.policy.acl import ACL, INLINE_COMPILE_BYTES_MAX, PolicySet
 from strongroom_node.policy.acl_cache import PolicyLimitExceeded
 from strongroom_node.policy.explain import Reason
@@ -177,6 +178,11 @@ class Authorizer:
             acl, canonical_path = candidate.canonicalize_acl(self._acl)
             expires_at = min(expires_at, acl.find_expiry(candidate.operations[0], canonical_path))
         return expires_at
+
+    async def find_access(self, operation: Operation, path: str) -> Access | None:
+        """Return on what condition a request is allowed, whatever its parameters, or None."""
+        await self.compile_rules(operation, path)
+        return decide_operation(self._acl, self.route(operation, path).query, operation)
 
     def has_sudo(self, operation: Operation, path: str) -> bool:
         """Return whether the rule for a request has `sudo`, whatever else it allows."""

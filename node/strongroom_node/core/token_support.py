@@ -13,6 +13,7 @@ from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.worker import ExpirationWorker
+from strongroom_node.identity import token_creators
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.lease_index.index import build_detached_directory
 from strongroom_node.policy.store import PolicyStore
@@ -89,6 +90,14 @@ class CoreTokenSupport:
     def get_identity_policies(self, entity_id: str) -> tuple[str, ...]:
         """Return the policies of an entity and its groups."""
         return self._identity.get_policies(entity_id) if entity_id else ()
+
+    def record_creator_names(self, draft: TokenEntry, parent: TokenEntry) -> TokenEntry:
+        """Return a new token with the names of the other entities that have created it."""
+        return token_creators.record_names(self._identity, draft, parent)
+
+    def name_creators(self, entry: TokenEntry) -> list[str]:
+        """Return the names of the other entities that have created a token."""
+        return token_creators.list_names(self._identity, entry)
 
     async def resolve_entity_alias(self, alias: str) -> tuple[str, int]:
         """Return the entity ID and generation for an alias on the token mount, creating the entity if needed.

@@ -5,6 +5,7 @@
 
 from collections.abc import Sequence
 from enum import StrEnum
+from typing import Final
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
@@ -27,6 +28,15 @@ class Access(StrEnum):
     """Allowed only for the identities for which a templated rule matches."""
     OVERRIDDEN = "overridden"
     """Denied for this combination of policies and identity, although one of the policies alone may allow it."""
+
+
+ACCESS_WIDEST_FIRST: Final = (
+    Access.ALLOWED,
+    Access.CONSTRAINED,
+    Access.NEEDS_MFA,
+    Access.NEEDS_APPROVAL,
+    Access.TEMPLATED,
+)
 
 
 def reduce_policy(policy: Policy, query: Query) -> Policy:
@@ -75,7 +85,7 @@ def decide_access(
     """
     acl = compile_policies(policies, now, identity)
     accesses = {decide_operation(acl, query, operation) for operation in query.operations}
-    for access in (Access.ALLOWED, Access.CONSTRAINED, Access.NEEDS_MFA, Access.NEEDS_APPROVAL):
+    for access in ACCESS_WIDEST_FIRST:
         if access in accesses:
             return access
     required_capabilities = sum({capability.REQUIRED[operation] for operation in query.operations})

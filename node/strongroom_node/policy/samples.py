@@ -13,7 +13,7 @@ from operator import or_
 from typing import Final, NamedTuple
 
 from strongroom_node.policy import capability
-from strongroom_node.policy.access import Access, decide_operation
+from strongroom_node.policy.access import ACCESS_WIDEST_FIRST, Access, decide_operation
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.query import Query, find_permission
 from strongroom_node.policy.rules import ResolvedRule
@@ -30,7 +30,6 @@ _BITS_BY_OPERATION: Final = {
 _MODIFIER_BITS: Final = (capability.SUDO, capability.SUBSCRIBE, capability.RECOVER)
 """The capabilities that are no operation, and that count only beside one."""
 
-_WIDEST_FIRST: Final = (Access.ALLOWED, Access.CONSTRAINED, Access.NEEDS_MFA, Access.NEEDS_APPROVAL, Access.TEMPLATED)
 _TEMPLATE: Final = re.compile(r"\{\{[^{}]*\}\}")
 _PRIVATE_USE_START: Final = 0xE000
 
@@ -86,7 +85,7 @@ def _iter_sample_paths(pattern: str, unused_name: str, depth_max: int) -> Iterat
 
 def select_narrower_access(first: Access, second: Access) -> Access:
     """Return the access of a caller that needs both."""
-    return max(first, second, key=_WIDEST_FIRST.index)
+    return max(first, second, key=ACCESS_WIDEST_FIRST.index)
 
 
 class GrantCollector:
@@ -99,8 +98,13 @@ class GrantCollector:
         self._decisions: dict[tuple[str, int], tuple[Access, dict[int, tuple[str, ...]]]] = {}
         """The access and the permission's granting policies, by deciding pattern and capability."""
 
-    def iter_samples(self, rules: Sequence[ResolvedRule], route_patterns: Iterable[str]) -> Iterator[Sample]:
-        """Yield the requests to check for rules with rendered templates, and for further patterns."""
+    def iter_samples(
+        self, rules: Sequence[ResolvedRule], route_patterns: Iterable[str], omitted_policy: str = ""
+    ) -> Iterator[Sample]:
+        """Yield the requests to check for rules with rendered templates, and for further patterns.
+
+        The rules of `omitted_policy` still override others, but get no samples of their own.
+        """
         bits_by_pattern: dict[str, int] = {}
         for _, pattern, rule in rules:
             bits_by_pattern[pattern] = bits_by_pattern.get(pattern, 0) | rule.capabilities
@@ -108,7 +112,8 @@ class GrantCollector:
         unused_name = next(name for name in map(chr, count(_PRIVATE_USE_START)) if name not in text)
         depth_max = min(SEGMENTS_MAX, max((pattern.count("/") for pattern in bits_by_pattern), default=0) + 1)
         all_bits = reduce(or_, bits_by_pattern.values(), 0)
-        for pattern, bits in (bits_by_pattern | dict.fromkeys(route_patterns, all_bits)).items():
+        reported = {pattern: bits_by_pattern[pattern] for policy, pattern, _ in rules if policy != omitted_policy}
+        for pattern, bits in (reported | dict.fromkeys(route_patterns, all_bits)).items():
             narrowed = narrow_pattern(pattern, self._folder)
             stems = [] if narrowed is None else list(_iter_sample_paths(narrowed, unused_name, depth_max))
             for operation, bit in _BITS_BY_OPERATION.items():
@@ -124,8 +129,11 @@ class GrantCollector:
         known = self._decisions.get((pattern, bit))
         return known is not None and known[0] is Access.ALLOWED
 
-    def add_sample(self, query: Query) -> None:
-        """Check a routed sample, and credit the result to the rule that decides it."""
+    def add_sample(self, query: Query, access_max: Access = Access.ALLOWED) -> None:
+        """Check a routed sample, and credit the result to the rule that decides it.
+
+        `access_max` is what the policies of another namespace leave of the access.
+        """
         operation = query.operations[0]
         bit = capability.REQUIRED[operation]
         permission = find_permission(self._acl, query)
@@ -133,6 +141,7 @@ class GrantCollector:
             return
         known = self._decisions.get((permission.pattern, bit))
         access = decide_operation(self._acl, query, operation)
+        access = access and select_narrower_access(access, access_max)
         if access is not None and (known is None or select_narrower_access(access, known[0]) is known[0]):
             self._decisions[permission.pattern, bit] = access, permission.grants
 

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from strongroom_node.sdk.login import LoginPreview
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.token_limits import require_enforceable_uses
 from strongroom_node.sdk.path import Path
@@ -108,6 +109,11 @@ class EngineType:
     """Returns a login's role, in lower case as the method stores it, or "". Used by rate limit quotas."""
     renew_login: Handler | None = None
     """Called when a token of the auth method is renewed; may reject the renewal."""
+    preview_logins: Callable[[Any, str, Mapping[str, str]], Iterable[LoginPreview]] | None = None
+    """Returns the logins of the caller with an alias name and alias metadata, without contacting another system.
+
+    The access review uses it. A method omits it if its callers select a role.
+    """
     prepare: Callable[[Mount], None] | None = None
     """Validates the options of a mount when it is enabled or tuned."""
     periodic: Callable[[Any], Awaitable[float | None]] | None = None

@@ -1,6 +1,6 @@
 """The result that an auth method returns for a login, or for the renewal of a token issued by a login."""
 
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -53,6 +53,14 @@ class Login(Renewal, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         """Omit the metadata and the internal data."""
         return f"<Login {self.display_name}>"
+
+
+class LoginPreview(NamedTuple):
+    """What a caller's next login would grant, as far as the mount's own records decide it."""
+
+    record_path: str
+    """The path of the caller's own user or role, relative to the mount; empty if there is none."""
+    token: TokenParams
 
 
 def require_unchanged(before: object, current: object) -> None:

@@ -80,7 +80,8 @@ async def _create_token(
     )
     draft = creation.draft_token(token_request, parent, role, context)
     await support.require_approval_and_mfa_inherited(request, draft.entry)
-    token, entry = await engine.store.create(draft.entry, token=token_request.id, guard=guard)
+    named_draft = support.record_creator_names(draft.entry, parent)
+    token, entry = await engine.store.create(named_draft, token=token_request.id, guard=guard)
     auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
     policy_warnings = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
     return Response(auth=auth, warnings=[*draft.warnings, *policy_warnings])
@@ -113,6 +114,8 @@ async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
 def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
     identity_policies = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
     data = responses.describe_token(entry, token, identity_policies, engine.store.now())
+    if creators := engine.support.name_creators(entry):
+        data["created_by"] = creators
     if entry.namespace:
         data["namespace_path"] = engine.store.namespace.path
     return Response(data=data)

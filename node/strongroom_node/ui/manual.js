@@ -5,6 +5,7 @@ import { Button } from "./components/basics.js";
 
 /** By the page's ID in pages/registry.js. */
 const BY_PAGE = {
+	"access-review": "operations/access-tools#who-can-reach-a-folder",
 	account: "reference/engines/identity#passkeys",
 	approle: "reference/auth/approle",
 	approvals: "reference/control-groups",

@@ -7,7 +7,7 @@ import pytest
 
 PATH = "sys/policies/review"
 ROW = {"kind": "entity", "entity_id": "id", "path": "kv/*", "capabilities": ["read", "update"], "access": "allowed"}
-ROW |= {"policy": "pay", "via": "", "last_used": None, "last_active": "2030-01-02"}
+ROW |= {"policy": "pay", "via": "", "last_used": None, "last_active": "2030-01-02", "source": "auth/ldap/"}
 
 
 def add_page(vault, *names, cursor="", gaps=()):
@@ -22,11 +22,12 @@ def test_csv_has_the_sorted_rows_of_all_pages(vault, strongroom):
     add_page(vault, "ann")
     outcome = strongroom("policy", "review", "-format=csv", "kv/")
     assert outcome.out.splitlines() == [
-        "identity,kind,path,capabilities,access,policy,via,last_used,last_active",
-        "ann,entity,kv/*,read update,allowed,pay,,,2030-01-02",
-        "bob,entity,kv/*,read update,allowed,pay,,,2030-01-02",
+        "identity,kind,path,capabilities,access,policy,via,last_used,last_active,source,created_by,note",
+        "ann,entity,kv/*,read update,allowed,pay,,,2030-01-02,auth/ldap/,,",
+        "bob,entity,kv/*,read update,allowed,pay,,,2030-01-02,auth/ldap/,,",
+        ",note,,,,,,,,,,A note.",
     ]
-    assert (outcome.code, outcome.err) == (0, "2 rows for kv/.\nA note.\n")
+    assert (outcome.code, outcome.err) == (0, "2 rows for kv/.\n")
     assert [json.loads(request.body)["after"] for request in vault.requests] == ["", "first", "second"]
 
 
@@ -35,7 +36,7 @@ def test_incomplete_report_exits_with_3_and_has_no_control_characters(vault, str
     add_page(vault, "ann\x1b[2J\x9b\u202e\r", gaps=["Hidden."])
     outcome = strongroom("policy", "review", f"-format={output_format}")
     assert (outcome.code, "The report is incomplete. Hidden." in outcome.err) == (3, True)
-    assert "ann" in outcome.out
+    assert all(text in outcome.out for text in ("ann", "A note.", "Hidden."))
     assert outcome.out.replace("\n", "").isprintable()
     if output_format == "json":
         assert json.loads(outcome.out)["rows"][0]["identity"] == "ann\x1b[2J\x9b\u202e\r"
@@ -60,7 +61,7 @@ def test_failed_page_leaves_no_partial_report(vault, strongroom):
 )
 def test_csv_cell_cannot_be_a_formula(vault, strongroom, name, cell):
     add_page(vault, name)
-    _header, row = csv.reader(strongroom("policy", "review", "-format=csv").out.splitlines())
+    _header, row, _note = csv.reader(strongroom("policy", "review", "-format=csv").out.splitlines())
     assert row[0] == cell
 
 

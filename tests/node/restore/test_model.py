@@ -1,15 +1,12 @@
 """Random histories of logins, leases, deletions, the trash and restores agree with the model of credentials."""
 
-import logging
 import os
-from collections import Counter
 
 import pytest
-import structlog
 from support.harness.clusters.restores import SNAPSHOT
 from support.suites.credentials.cluster import ModelCluster
 from support.suites.credentials.fake_database import FakeDatabase
-from support.suites.credentials.histories import THEMES, History, Step
+from support.suites.credentials.histories import THEMES, History, Step, check_histories, split_seeds
 from support.suites.credentials.world import LOST, REVIVED
 
 from strongroom_node.engines.transit import restore as transit_restore
@@ -18,7 +15,8 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.restore.rules import RestoreRules
 from strongroom_node.sdk.restore.states import Outcome, RestoreStates
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]  # a test has up to a minute of work, and then shrinks
+# A test has up to a minute of work, and then shrinks.
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900), pytest.mark.usefixtures("log_only_errors")]
 
 CREDENTIALS = ("token", "batch token", "lease", "password", "secret ID", "certificate", "ciphertext", "entity")
 COMMON_CASES = frozenset(
@@ -32,28 +30,6 @@ COMMON_CASES = frozenset(
     }
 )
 """What the gate's histories must contain. If one becomes too rare, raise the weights of its operations."""
-
-
-@pytest.fixture(autouse=True)
-def _log_only_errors(_own_logging):
-    """Keep the logs of hundreds of nodes from burying the history that a failure prints."""
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
-
-
-async def check_histories(seeds: range, required_cases=frozenset(), **options) -> Counter[str]:
-    """Check the histories, and further ones while a required case is missing. Print how many had each case."""
-    counts = Counter()
-    seed = seeds.start
-    while seed in seeds or required_cases - counts.keys():
-        assert seed < seeds.start + 3 * len(seeds), f"no history has the cases {required_cases - counts.keys()}"
-        counts.update((await History(seed, **options).check()).keys())
-        seed += 1
-    print(*(f"{count:>4} of {seed - seeds.start}: {case}" for case, count in sorted(counts.items())), sep="\n")
-    return counts
-
-
-def split_seeds(start: int, stop: int, size: int) -> list:
-    return [pytest.param(range(first, min(first + size, stop)), id=str(first)) for first in range(start, stop, size)]
 
 
 async def test_histories_agree_with_the_model():

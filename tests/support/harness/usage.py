@@ -31,6 +31,18 @@ async def log_in(node, role, *policies):
     return (await node.request("update", "auth/approle/login", "", role_id=role_id)).auth.client_token
 
 
+async def create_person(node, name, *policies, **fields):
+    """Create an entity that can log in with LDAP, and return its ID. The directory is never contacted."""
+    if "auth/ldap/" not in node.core.components.mounts.all():
+        await node.request("update", "sys/auth/ldap", type="ldap")
+    entity_id = (await node.request("update", "identity/entity", name=name, policies=list(policies), **fields)).data[
+        "id"
+    ]
+    accessor = node.core.components.mounts.get("auth/ldap/").accessor
+    await node.request("update", "identity/entity-alias", name=name, mount_accessor=accessor, canonical_id=entity_id)
+    return entity_id
+
+
 async def create_operator(node, *rules):
     """Return a token that may use the tools, and that sees what the rules allow."""
     await node.policy("operator", TOOLS + "".join(rules))

@@ -16,6 +16,7 @@ ENGINE = EngineType(
     is_exempt_from_lockout=login.is_exempt_from_lockout,
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
+    preview_logins=login.preview_logins,
     periodic=tidy.run_periodic_work,
     token_records=("role/", ROLES),
     restore=RESTORE_RULES,

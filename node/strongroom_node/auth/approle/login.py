@@ -1,6 +1,7 @@
 """Log in with a role ID and a secret ID, and renew the resulting tokens."""
 
 import re
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -15,7 +16,7 @@ from strongroom_node.auth.approle.secret_id_store import (
 from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.login import Login, Renewal
+from strongroom_node.sdk.login import Login, LoginPreview, Renewal
 from strongroom_node.sdk.parsing.cidr import is_address_allowed, is_within
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -122,6 +123,13 @@ async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
     if token is None or role is None:
         raise BadRequest("failed to renew entry: the role no longer exists")
     return Response(login=Renewal(token=role.token))
+
+
+def preview_logins(engine: AppRoleEngine, alias: str, _metadata: Mapping[str, str]) -> Iterator[LoginPreview]:
+    """Yield the login of the role whose role ID is an alias's name."""
+    if (name_and_role := engine.find_role_by_id(alias)) is not None:
+        name, role = name_and_role
+        yield LoginPreview(f"role/{name}", role.token)
 
 
 def resolve_login_alias(request: Request) -> str:

@@ -14,6 +14,7 @@ ENGINE = EngineType(
     login_path="login",
     is_case_insensitive=True,
     renew_login=login.renew,
+    preview_logins=login.preview_logins,
     token_records=("config", CONFIG),
     restore=RestoreRules(data=(CONFIG.prefix,), roles={"map/teams/": TEAMS}, users={"map/users/": USERS}),
     help="Policies are mapped from the member's teams and username.",

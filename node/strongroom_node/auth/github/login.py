@@ -1,13 +1,15 @@
 """GitHub login and token renewal. Both query GitHub."""
 
+from collections.abc import Iterator, Mapping
+
 from msgspec.structs import replace
 
 from strongroom_node.auth.github.api import fetch_token_owner
 from strongroom_node.auth.github.config import store_organization_id
-from strongroom_node.auth.github.engine import CONFIG, Config, GitHubEngine, collect_policies
+from strongroom_node.auth.github.engine import CONFIG, USERS, Config, GitHubEngine, collect_policies
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.login import Login, require_same_policies, require_unchanged
+from strongroom_node.sdk.login import Login, LoginPreview, require_same_policies, require_unchanged
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -73,6 +75,14 @@ async def renew(engine: GitHubEngine, request: Request) -> Response | None:
     login = await _build_login_for_org_member(engine, config, request, str(request.secret_data.get("token", "")))
     require_same_policies(token, login.token)
     return Response(login=login)
+
+
+def preview_logins(engine: GitHubEngine, alias: str, _metadata: Mapping[str, str]) -> Iterator[LoginPreview]:
+    """Yield a member's login, without the teams, which only GitHub knows."""
+    if (config := engine.get_config()) is not None:
+        mappings = engine.find_mappings((), alias)
+        record_path = f"map/users/{alias.lower()}" if USERS.prefix + alias.lower() in mappings else ""
+        yield LoginPreview(record_path, config.token.with_policies(collect_policies(mappings.values())))
 
 
 PATHS = (

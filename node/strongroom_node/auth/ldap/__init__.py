@@ -14,6 +14,7 @@ ENGINE = EngineType(
     login_path="login/{username}",
     get_login_alias=login.resolve_login_alias,
     renew_login=login.renew,
+    preview_logins=login.preview_logins,
     token_records=("config", CONFIG),
     record_checks=(config.RECORD_CHECK,),
     restore=RestoreRules(roles={"groups/": GROUPS}, returning={"config": CONFIG}, users={"users/": USERS}),

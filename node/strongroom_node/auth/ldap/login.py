@@ -1,6 +1,6 @@
 """LDAP login and token renewal."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, PolicyMapping
@@ -11,7 +11,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.failures import is_transient, translate_transient_error
 from strongroom_node.sdk.ldap.filters import FilterInvalid
-from strongroom_node.sdk.login import Login, Renewal, require_same_policies
+from strongroom_node.sdk.login import Login, LoginPreview, Renewal, require_same_policies
 from strongroom_node.sdk.names.validation import fold_case, is_normalized_username
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
@@ -30,7 +30,9 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
     config = engine.get_config()  # reread, because it may have changed during the directory requests
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
-    groups, mappings = _resolve_groups_and_mappings(engine, username, directory_user)
+    groups, mappings = _resolve_groups_and_mappings(
+        engine, (username, *directory_user.spellings), directory_user.groups
+    )
     upn_suffix = f"@{config.settings.upndomain}" if config.settings.upndomain else ""
     suffix = "" if config.settings.username_as_alias else upn_suffix
     # `spellings` are the forms of the username that the directory treats as equal, such as with "ss" or a sharp s.
@@ -64,22 +66,33 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
     if token is None or not username or not password:
         raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
     directory_user = await _authenticate(engine, username, password)
-    groups, mappings = _resolve_groups_and_mappings(engine, username, directory_user)
+    groups, mappings = _resolve_groups_and_mappings(
+        engine, (username, *directory_user.spellings), directory_user.groups
+    )
     params = engine.get_config().token.with_policies(_collect_policies(mappings))
     require_same_policies(token, params)
     return Response(login=Renewal(groups=groups, token=params))
 
 
+def preview_logins(engine: LDAPEngine, alias: str, metadata: Mapping[str, str]) -> Iterator[LoginPreview]:
+    """Yield a user's login, without the groups that only the directory knows."""
+    config = engine.get_config()
+    username = engine.normalize_name(metadata.get("name") or alias.removesuffix(f"@{config.settings.upndomain}"))
+    _, mappings = _resolve_groups_and_mappings(engine, (username, fold_case(username)), ())
+    record_path = f"users/{username}" if engine.get_mapping(USERS, username) is not None else ""
+    yield LoginPreview(record_path, config.token.with_policies(_collect_policies(mappings)))
+
+
 def _resolve_groups_and_mappings(
-    engine: LDAPEngine, username: str, directory_user: DirectoryUser
+    engine: LDAPEngine, usernames: Sequence[str], directory_groups: Sequence[str]
 ) -> tuple[list[str], dict[str, PolicyMapping]]:
     """Return a user's groups, both from LDAP and locally defined, and the policy mappings that apply.
 
     The mappings are those of the user and of each group, indexed by storage key.
     """
-    users = _find_mappings(engine, USERS, (username, *directory_user.spellings))
+    users = _find_mappings(engine, USERS, usernames)
     local_groups = (name for mapping in users.values() for name in mapping.groups)
-    groups = list(dict.fromkeys((*directory_user.groups, *local_groups)))
+    groups = list(dict.fromkeys((*directory_groups, *local_groups)))
     return groups, users | _find_mappings(engine, GROUPS, groups)
 
 

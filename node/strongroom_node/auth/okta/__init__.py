@@ -13,6 +13,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login/{username}",
     renew_login=login.renew,
+    preview_logins=login.preview_logins,
     token_records=("config", CONFIG),
     restore=RestoreRules(
         data=(CONFIG.prefix,), roles={"groups/": GROUPS}, users={"users/": USERS}, merge=report_former_config

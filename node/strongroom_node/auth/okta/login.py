@@ -1,7 +1,7 @@
 """Okta login and token renewal."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final
 
@@ -30,7 +30,7 @@ from strongroom_node.sdk.api import (
     UpstreamFailed,
     Where,
 )
-from strongroom_node.sdk.login import require_same_policies, require_unchanged
+from strongroom_node.sdk.login import LoginPreview, require_same_policies, require_unchanged
 from strongroom_node.sdk.names.validation import encode_key_segment, is_normalized_username, lower_case
 from strongroom_node.sdk.token_fields import sanitize_policies
 
@@ -148,16 +148,7 @@ async def _build_login(
     okta_groups = await OktaAPI(engine.client, config).list_groups(account.id) if config.api_token else []
     require_unchanged(config, engine.get_config())
     full_name = account.profile.login or username
-    user_keys = [
-        encode_key_segment(name)
-        for name in dict.fromkeys((username, full_name, lower_case(username), lower_case(full_name)))
-    ]
-    users = [USERS.get(engine.view, key) or User() for key in user_keys]
-    groups = list(dict.fromkeys([*okta_groups, *(group for user in users for group in user.groups)]))
-    mappings = {key: policies for key in map(build_group_key, groups) if (policies := GROUPS.get(engine.view, key))}
-    policies = sanitize_policies(
-        name for names in (*mappings.values(), *(user.policies for user in users)) for name in names
-    )
+    groups, policies, records = _resolve_mappings(engine, (username, full_name), okta_groups)
     return Login(
         alias=lower_case(full_name),
         equivalent_aliases=(lower_case(username), lower_case(full_name)),
@@ -166,8 +157,31 @@ async def _build_login(
         metadata={"username": username, "policies": ",".join(policies)},
         internal={"password": password},  # a renewal authenticates with Okta again
         token=config.token.with_policies(policies),
-        records=(CONFIG.prefix, *(USERS.prefix + key for key in user_keys), *(GROUPS.prefix + key for key in mappings)),
+        records=(CONFIG.prefix, *records),
     )
+
+
+def _resolve_mappings(
+    engine: OktaEngine, usernames: Sequence[str], okta_groups: Sequence[str]
+) -> tuple[list[str], tuple[str, ...], list[str]]:
+    """Return a user's groups, the policies of the user and of these groups, and the storage keys of their mappings."""
+    user_keys = [encode_key_segment(name) for name in dict.fromkeys((*usernames, *map(lower_case, usernames)))]
+    users = [USERS.get(engine.view, key) or User() for key in user_keys]
+    groups = list(dict.fromkeys([*okta_groups, *(group for user in users for group in user.groups)]))
+    mappings = {key: policies for key in map(build_group_key, groups) if (policies := GROUPS.get(engine.view, key))}
+    policies = sanitize_policies(
+        name for names in (*mappings.values(), *(user.policies for user in users)) for name in names
+    )
+    return groups, policies, [*(USERS.prefix + key for key in user_keys), *(GROUPS.prefix + key for key in mappings)]
+
+
+def preview_logins(engine: OktaEngine, alias: str, _metadata: Mapping[str, str]) -> Iterator[LoginPreview]:
+    """Yield the logins with a user's full and short name, without the groups that only Okta knows."""
+    if (config := CONFIG.get(engine.view)) is not None:
+        for username in dict.fromkeys((alias, alias.partition("@")[0])):
+            _, policies, _ = _resolve_mappings(engine, (username, alias), ())
+            has_record = USERS.get(engine.view, encode_key_segment(username)) is not None
+            yield LoginPreview(f"users/{username}" if has_record else "", config.token.with_policies(policies))
 
 
 async def _read_challenge(engine: OktaEngine, request: Request) -> Response | None:

@@ -14,6 +14,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login/{username}",
     renew_login=login.renew,
+    preview_logins=login.preview_logins,
     token_records=("config", CONFIG),
     restore=RestoreRules(data=(CONFIG.prefix,), users={"users/": USERS}, merge=report_former_config),
     help="The server verifies passwords. Policies are assigned in this mount, per user or to all unregistered users.",

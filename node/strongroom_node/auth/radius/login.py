@@ -1,5 +1,6 @@
 """RADIUS login and token renewal."""
 
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import structlog
@@ -9,7 +10,7 @@ from strongroom_node.auth.radius.exchange import RADIUSTimeout, is_password_acce
 from strongroom_node.sdk.diagnosis.connection_errors import describe_connection_error
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.login import Login, Renewal, require_same_policies
+from strongroom_node.sdk.login import Login, LoginPreview, Renewal, require_same_policies
 from strongroom_node.sdk.names.validation import is_normalized_username, list_legacy_spellings, lower_case
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -58,6 +59,13 @@ async def renew(engine: RADIUSEngine, request: Request) -> Response | None:
     params = config.token.with_policies(_resolve_policies(engine, config, username))
     require_same_policies(token, params)
     return Response(login=Renewal(token=params))
+
+
+def preview_logins(engine: RADIUSEngine, alias: str, _metadata: Mapping[str, str]) -> Iterator[LoginPreview]:
+    """Yield a user's login, if the mount is configured."""
+    if (config := engine.get_config()) is not None:
+        record_path = "" if engine.get_user_policies(alias) is None else f"users/{lower_case(alias)}"
+        yield LoginPreview(record_path, config.token.with_policies(_resolve_policies(engine, config, alias)))
 
 
 async def _verify_password(engine: RADIUSEngine, username: str, password: str) -> Config:

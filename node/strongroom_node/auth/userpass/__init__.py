@@ -15,6 +15,7 @@ ENGINE = EngineType(
     get_login_alias=login.resolve_login_alias,
     has_disposable_login_writes=True,  # a login only rehashes the password
     renew_login=login.renew,
+    preview_logins=login.preview_logins,
     token_records=("users/", USERS),
     restore=RestoreRules(users={"users/": USERS}),
     help="This method stores users and their password hashes. Usernames are not case-sensitive.",

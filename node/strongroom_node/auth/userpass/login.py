@@ -1,5 +1,6 @@
 """Userpass login and token renewal."""
 
+from collections.abc import Iterator, Mapping
 from functools import partial
 
 import msgspec
@@ -8,7 +9,7 @@ from strongroom_node.auth.userpass.engine import USERS, User, UserpassEngine
 from strongroom_node.auth.userpass.passwords import has_default_cost, hash_password, is_password_correct
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Name, Text
-from strongroom_node.sdk.login import Login, Renewal, require_same_policies
+from strongroom_node.sdk.login import Login, LoginPreview, Renewal, require_same_policies
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -71,6 +72,12 @@ async def renew(engine: UserpassEngine, request: Request) -> Response | None:
         raise BadRequest("failed to renew entry: the user no longer exists")
     require_same_policies(token, user.token)
     return Response(login=Renewal(token=user.token))
+
+
+def preview_logins(engine: UserpassEngine, alias: str, _metadata: Mapping[str, str]) -> Iterator[LoginPreview]:
+    """Yield the login of the user that an alias names, unless the user is deleted."""
+    if (user := engine.get_user(alias.lower())) is not None:
+        yield LoginPreview(f"users/{alias.lower()}", user.token)
 
 
 def resolve_login_alias(request: Request) -> str:

@@ -95,8 +95,12 @@ def _list_steps(plan: Body) -> list[str]:
 
     return [
         f"Disable the entity {plan['display_name']} ({plan['entity_id']})",
-        f"Revoke {list_counts(_REVOKED_KINDS)}, and all batch tokens; enabling the entity does not restore them",
+        f"Revoke {list_counts(_REVOKED_KINDS)}, and their own batch tokens; enabling the entity does not restore them",
         f"Withdraw {list_counts(_WITHDRAWN_KINDS)}",
+        *(
+            f"Keep the orphan token {token['display_name']} that they created, with the lease {token['lease_id']}"
+            for token in plan.get("surviving_tokens") or ()
+        ),
     ]
 
 

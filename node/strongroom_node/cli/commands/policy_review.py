@@ -19,7 +19,10 @@ INCOMPLETE: Final = 3
 """The exit code of a report that lacks rows, so that it cannot pass as evidence."""
 
 _PATH: Final = "sys/policies/review"
-_COLUMNS: Final = ("identity", "kind", "path", "capabilities", "access", "policy", "via", "last_used", "last_active")
+_COLUMNS: Final = (
+    *("identity", "kind", "path", "capabilities", "access", "policy", "via", "last_used", "last_active"),
+    *("source", "created_by"),
+)
 
 _FORMULA: Final = re.compile(r"(^|;)(?=[\s\"]*[=+\-@\uff1d\uff0b\uff0d\uff20])")
 """Where a spreadsheet would start a formula. In many locales, it also splits cells at a semicolon."""
@@ -43,17 +46,20 @@ def _review_access(context: Context) -> int:
         streams.print_line(format_policy(_list_auditor_rules(folder)))
         return OK
     report = _fetch_all_pages(context, folder)
+    notes = [escape_controls(note) for note in report["notes"]]
+    gaps = [escape_controls(f"The report is incomplete. {gap}") for gap in report["gaps"]]
+    rows = [_format_cells(row) for row in report["rows"]]
     if context.format == "csv":
-        streams.write(_format_csv([_format_cells(row) for row in report["rows"]]))
+        streams.write(_format_csv(rows, gaps + notes))
     elif context.format == "json":  # JSON itself escapes only the ASCII controls
         streams.print_line(_NON_ASCII.sub(lambda match: json.dumps(match[0])[1:-1], format_json(report)))
-    elif report["rows"]:
-        header = [name.replace("_", " ").capitalize() for name in _COLUMNS]
-        streams.print_table(header, [_format_cells(row) for row in report["rows"]])
+    else:
+        streams.print_table([name.replace("_", " ").capitalize() for name in _COLUMNS], rows)
+        streams.print_line("\n".join(("", *gaps, *notes)))
     streams.flush()
-    summary = f"{format_count(len(report['rows']), 'row')} for {report['path'] or 'the namespace'}."
-    for line in (summary, *report["notes"], *(f"The report is incomplete. {gap}" for gap in report["gaps"])):
-        streams.print_stderr(escape_controls(line))
+    summary = f"{format_count(len(rows), 'row')} for {report['path'] or 'the namespace'}."
+    for line in (escape_controls(summary), *gaps):
+        streams.print_stderr(line)
     if report["hidden"]:
         streams.print_stderr("Repeat the command with -output-policy to print the policy that an auditor needs.")
     return OK if report["complete"] else INCOMPLETE
@@ -77,15 +83,19 @@ def _fetch_all_pages(context: Context, folder: str) -> dict[str, Any]:
 
 def _format_cells(row: dict[str, Any]) -> list[str]:
     values = row | {"capabilities": " ".join(row["capabilities"])}
-    return [escape_controls(values[name] or "") for name in _COLUMNS]
+    return [escape_controls(values.get(name) or "") for name in _COLUMNS]
 
 
-def _format_csv(rows: list[list[str]]) -> str:
-    """Format CSV in which every cell is text, because people choose their own names."""
+def _format_csv(rows: list[list[str]], notes: list[str]) -> str:
+    """Format CSV in which every cell is text, because people choose their own names. Each note gets a last row."""
     output = io.StringIO()
-    writer = csv.writer(output, lineterminator="\n")
-    writer.writerow(_COLUMNS)
-    writer.writerows([_FORMULA.sub(r"\1'", cell) for cell in row] for row in rows)
+    writer = csv.DictWriter(output, (*_COLUMNS, "note"), lineterminator="\n")
+    writer.writeheader()
+    lines = [
+        *(dict(zip(_COLUMNS, row, strict=True)) for row in rows),
+        *({"kind": "note", "note": each} for each in notes),
+    ]
+    writer.writerows({name: _FORMULA.sub(r"\1'", cell) for name, cell in line.items()} for line in lines)
     return output.getvalue()
 
 
@@ -106,7 +116,7 @@ def _list_auditor_rules(folder: str) -> dict[str, tuple[str, ...]]:
 
 REVIEW: Final = Command(
     "[options] [FOLDER]",
-    """Lists each entity, role and token that has access below a folder, with the rule that
+    """Lists each person, role and token that has access below a folder, with the rule that
 gives it and the day of its last use. FOLDER ends with a slash, and is an API path or a
 folder of the kv commands. Without it, the report covers the namespace, except for the
 policy "default". The exit code is 3 if rows are missing. Needs sudo on

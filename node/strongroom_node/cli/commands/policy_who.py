@@ -1,4 +1,4 @@
-"""`policy who` and `policy holders`. A holder is a role, user, group or entity to which a policy is attached."""
+"""`policy who` and `policy holders`: who may send a request, and where a policy is attached."""
 
 import shlex
 from typing import Any, Final
@@ -42,7 +42,7 @@ def _report_who_has_access(context: Context) -> int:
         streams.print_line(escape_controls(f"If the path is a folder, run: strongroom policy review {folder}") + "\n")
     if data["holders"]:
         rows = [
-            [holder["path"], ", ".join(holder["policies"]), holder["access"], *_format_usage(holder)]
+            [_format_holder(holder), _format_policies(holder), holder["access"], *_format_usage(holder)]
             for holder in data["holders"]
         ]
         _print_table(context, ("Holder", "Policies", "Access", "Requests", "Last"), rows)
@@ -96,13 +96,26 @@ def _print_table(context: Context, header: tuple[str, ...], rows: list[list[str]
     context.streams.print_line()
 
 
+def _format_holder(holder: dict[str, Any]) -> str:
+    name: str = holder.get("name") or holder["path"]  # a server of the previous release sends only the path
+    creators = holder.get("created_by")
+    details = [holder.get("source"), creators and f"created by {creators}"]
+    text = ", ".join(detail for detail in details if detail and detail != name)
+    return f"{name} ({text})" if text else name
+
+
+def _format_policies(holder: dict[str, Any]) -> str:
+    groups = ", ".join(holder.get("via", ()))
+    return ", ".join(holder["policies"]) + (groups and f" via {groups}")
+
+
 def _format_usage(row: dict[str, Any]) -> list[str]:
     return ["" if row["requests"] is None else f"{row['requests']:,}", format_time(row["last_time"], "")]
 
 
 WHO: Final = Command(
     "[options] OPERATION PATH",
-    """Shows the policies that allow a request, the roles, users, groups and entities that hold
+    """Shows the policies that allow a request, the people, roles and tokens that hold
 them, and the callers that sent it. OPERATION and PATH are those of "policy explain".
 For a folder, use "policy review". Needs sudo on sys/who.
 

@@ -71,6 +71,10 @@ PATHS: Final = allow_in_namespaces(
             "secrets_to_rotate": AnyValue(
                 "Static secrets that the person may know, with path, status, keys, source, last_time and updated_time."
             ),
+            "surviving_tokens": AnyValue(
+                "The orphan tokens that the person created, which are not revoked, with display_name, policies, path, "
+                "lease_id and expire_time. Null if the token may not see them."
+            ),
             "surviving_credentials": AnyValue(
                 "Credentials that the person created, with kind, path, last_time, lease_id and expire_time."
             ),

@@ -12,6 +12,7 @@ from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.system.kv_tools.search import RESULTS_MAX
 from strongroom_node.system.offboarding.access import Access, iter_subtree_access
 from strongroom_node.system.offboarding.plan import build_plan
 from strongroom_node.system.offboarding.report import Report
@@ -39,6 +40,7 @@ async def read_plan(engine: SystemEngine, request: Request) -> Response:
         "state": _get_state(components, entity),
         "is_self": _is_self(components, request, entity),
         "holdings": plan.describe_counts(),
+        "surviving_tokens": plan.surviving_tokens[:RESULTS_MAX] if "child_tokens" in plan.counts else None,
     }
     if request.get("report"):
         data |= await Report(engine, request, home, person).build(plan)

@@ -89,6 +89,8 @@ async def _count_traced(plan: Plan, access: Access, holdings: Holdings, home: Co
             plan.surviving_tokens.append(
                 {
                     "kind": "token",
+                    "display_name": entry.display_name,
+                    "policies": list(entry.policies),
                     "path": prefix + entry.path,
                     "last_time": format_time(entry.creation_time),
                     "lease_id": entry.lease_id,

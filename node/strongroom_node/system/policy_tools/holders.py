@@ -30,27 +30,33 @@ _ROLE_FIELDS: Final = frozenset(
     | {f"{kind}_policies{suffix}" for kind in ("allowed", "disallowed") for suffix in ("", "_glob")}
 )
 
-_GROUP_MAPPINGS: Final = ("groups/", "map/teams/")
-"""Paths that map an external group to policies.
-
-Requests cannot be counted for such a group, because tokens do not record it.
-"""
-
 
 class PolicyHolder(NamedTuple):
-    """A role, user, group or entity. `path` is its API path.
-
-    `usage_key` is the key under which its requests are counted, or None if they cannot be counted.
-    """
+    """A role, user, group or entity. `path` is its API path, and `name` is empty for an auth method's configuration."""
 
     kind: str
     path: str
     policy_names: tuple[str, ...]
-    usage_key: tuple[str, str] | None
+    name: str
     entity_id: str = ""
     mount_path: str = ""
     is_orphan: bool = False
     """Whether a token role creates orphans, which do not inherit their creator's entity."""
+
+    @property
+    def is_user(self) -> bool:
+        """Return whether this is an auth method's record of one person."""
+        return self.path.startswith(("users/", "map/users/"), len(self.mount_path))
+
+    @property
+    def is_group_mapping(self) -> bool:
+        """Return whether this maps a provider's group to policies. No token or entity records its members."""
+        return self.path.startswith(("groups/", "map/teams/"), len(self.mount_path))
+
+    @property
+    def is_token_role(self) -> bool:
+        """Return whether this is a role of `auth/token/`, whose caller selects among its policies."""
+        return self.mount_path == "auth/token/"
 
 
 async def is_policy_attached(engine: SystemEngine, request: Request, name: str) -> bool:
@@ -62,7 +68,7 @@ async def is_policy_attached(engine: SystemEngine, request: Request, name: str) 
         if await anext(holders, None) is not None:
             return True
     deadline = engine.components.now() + TOKEN_SCAN_TIMEOUT_SECONDS
-    async with aclosing(_iter_records(engine.components.tokens.view.sub_view("id/"))) as records:
+    async with aclosing(iter_records(engine.components.tokens.view.sub_view("id/"))) as records:
         async for record in records:
             if name.encode() in record and name in (entry := decode_entry(record)).policies and not entry.revoked:
                 return True
@@ -79,30 +85,27 @@ async def iter_holders(
         return
     async with aclosing(iter_auth_holders(engine, request, granting_policies, with_globs=with_globs)) as holders:
         async for holder in holders:
-            yield holder
+            if not policy_names.isdisjoint(holder.policy_names):
+                yield holder
     identity = engine.components.identity
-    async for record in _iter_records(identity.view.sub_view(keys.GROUP)):
+    async for record in iter_records(identity.view.sub_view(keys.GROUP)):
         group = decode_group(record)
         if not policy_names.isdisjoint(group.policies or ()):
             yield _describe_group(identity, group)
-    async for record in _iter_records(identity.view.sub_view(keys.ENTITY)):
+    async for record in iter_records(identity.view.sub_view(keys.ENTITY)):
         entity = decode_entity(record)
         if not policy_names.isdisjoint(entity.policies) and not entity.disabled:
             names = identity.get_policies(entity.id)
-            yield PolicyHolder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
+            yield PolicyHolder("entity", f"identity/entity/name/{entity.name}", names, entity.name, entity.id)
 
 
 async def iter_auth_holders(
     engine: SystemEngine, request: Request, granting_policies: Collection[str], *, with_globs: bool = True
 ) -> AsyncGenerator[PolicyHolder]:
-    """Yield the roles, users and mappings of auth methods to which one of `granting_policies` is attached."""
-    policy_names = frozenset(granting_policies)
+    """Yield the roles, users and mappings of auth methods. A token role has the `granting_policies` that it allows."""
     async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
         names = await _list_role_policies(values, granting_policies, with_globs=with_globs)
-        if not policy_names.isdisjoint(names):
-            usage_key = None if path.startswith(_GROUP_MAPPINGS, len(mount.path)) else (mount.path, name.lower())
-            is_orphan = bool(values.get("orphan"))
-            yield PolicyHolder("auth", path, names, usage_key, mount_path=mount.path, is_orphan=is_orphan)
+        yield PolicyHolder("auth", path, names, name, mount_path=mount.path, is_orphan=bool(values.get("orphan")))
 
 
 async def _list_role_policies(
@@ -145,10 +148,10 @@ async def iter_guest_groups(identity: IdentityStore) -> AsyncGenerator[PolicyHol
 def _describe_group(identity: IdentityStore, group: Group) -> PolicyHolder:
     ancestors = filter(None, map(identity.get_group, groups.list_ancestors(identity.view, [group.id])))
     names = tuple(name for each in (group, *ancestors) for name in each.policies or ())
-    return PolicyHolder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
+    return PolicyHolder("group", f"identity/group/name/{group.name}", names, group.name)
 
 
-async def _iter_records(view: StorageView) -> AsyncGenerator[bytes]:
+async def iter_records(view: StorageView) -> AsyncGenerator[bytes]:
     """Yield the records of a view. Bypass the cache, so that the scan does not evict frequently used records."""
     async for ids in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR):
         async for record in iter_time_sliced(filter(None, map(view.get, ids))):  # a holder may have thousands of groups

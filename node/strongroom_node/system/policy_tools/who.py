@@ -1,10 +1,8 @@
-"""`sys/who` and `sys/policies/holders`: the policies that allow a request, their holders, and its past callers.
-
-A holder is a role, user, group or entity to which a policy is attached.
-"""
+"""`sys/who` and `sys/policies/holders`: who may send a request, who has sent it, and where a policy is attached."""
 
 import heapq
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from functools import reduce
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.mounts.query_routing import RoutedQuery, find_route, route_query
@@ -14,6 +12,7 @@ from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.explain import explain
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.samples import select_narrower_access
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Map, Text
@@ -22,7 +21,9 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
+from strongroom_node.system.kv_tools.search_cursor import ScanPosition
 from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_if_large
+from strongroom_node.system.policy_tools.credentials import VERDICTS_WIDEST_FIRST, Credential, Verdict
 from strongroom_node.system.policy_tools.explain import (
     API_PREFIX_HINT,
     NO_MOUNT_HINT,
@@ -33,6 +34,7 @@ from strongroom_node.system.policy_tools.explain import (
     suggest_api_path,
 )
 from strongroom_node.system.policy_tools.holders import iter_holders
+from strongroom_node.system.policy_tools.principals import Principal, PrincipalFilter, PrincipalIndex
 from strongroom_node.system.usage.path_filter import PathFilter
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
@@ -41,6 +43,7 @@ from strongroom_node.system.usage.query import (
     format_time,
     iter_cooperatively,
 )
+from strongroom_node.usage.last_activity import Actor
 from strongroom_node.usage.rollup import RETENTION_SECONDS
 from strongroom_node.usage.totals import WATCH, Caller, PathKind, Total
 
@@ -49,7 +52,7 @@ if TYPE_CHECKING:
 
 
 async def report_access(engine: SystemEngine, request: Request) -> Response:
-    """Report the policies that allow a request, their holders, and the callers that sent it."""
+    """Report the policies that allow a request, the principals that hold them, and the callers that sent it."""
     usage, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
     query = parse_query(request)
     target = route_query(find_route(engine.components.router, query.path), query)
@@ -64,27 +67,11 @@ async def report_access(engine: SystemEngine, request: Request) -> Response:
         if (access := await _decide_access_now(engine, [policy], query))
     }
     callers = await _load_callers(usage, query, request.get("since"))
-    totals_by_usage_key = await _sum_requests_by_holder(usage, callers or {})
-    holders: list[dict[str, Any]] = []
-    totals = {"holders": 0, "hidden_holders": 0, "callers": len(callers or ())}
-    async for holder in iter_holders(engine, request, access_by_policy):
-        is_visible = usage.paths.is_visible(holder.path)
-        totals["holders" if is_visible else "hidden_holders"] += 1
-        if is_visible and len(holders) < limit:
-            holder_policies = [policies[name] for name in dict.fromkeys(holder.policy_names) if name in policies]
-            identity = engine.components.identity.get_template_context(holder.entity_id) if holder.entity_id else None
-            usage_key = None if callers is None else holder.usage_key
-            total = None if usage_key is None else totals_by_usage_key.get(usage_key, Total(0, 0, 0))
-            access = await _decide_access_now(engine, holder_policies, query, identity)
-            holders.append(
-                {
-                    "kind": holder.kind,
-                    "path": holder.path,
-                    "policies": sorted(policy.name for policy in holder_policies if policy.name in access_by_policy),
-                    "access": (access or Access.OVERRIDDEN).value,
-                    **_describe_total(total),
-                }
-            )
+    finder = _HolderFinder(engine, usage, query, policies, access_by_policy)
+    if callers is not None:
+        await finder.count_requests(callers)
+    holders = await finder.list_holders(request, limit)
+    totals = {"holders": finder.visible_count, "hidden_holders": finder.hidden_count, "callers": len(callers or ())}
     top_callers = heapq.nlargest(limit, (callers or {}).items(), key=lambda item: item[1].requests)
     return usage.build_response(
         path=query.path,
@@ -199,24 +186,113 @@ def _has_nonempty_prefix(path: str, prefix: str) -> bool:
     return bool(prefix) and path.startswith(prefix)
 
 
-def _add_total(totals: dict[Any, Total], key: Any, total: Total) -> None:
+def _add_total[K](totals: dict[K, Total], key: K, total: Total) -> None:
     totals[key] = totals[key].merge(total) if key in totals else total
 
 
-async def _sum_requests_by_holder(usage: UsageQuery, callers: Mapping[Owner, Total]) -> dict[tuple[str, str], Total]:
-    """Add up the requests of each holder: by entity, by group, and by auth mount with a role or login name."""
-    components, totals = usage.engine.components, dict[tuple[str, str], Total]()
-    async for owner, total in iter_cooperatively(usage.engine, callers.items()):
-        usage_keys = {(owner.auth_mount, ""), (owner.auth_mount, owner.role.lower())}
-        if (entity := components.identity.get_entity(owner.entity_id) if owner.entity_id else None) is not None:
-            direct_ids, inherited_ids = components.identity.list_group_ids(entity.id)
-            usage_keys |= {("entity", entity.id), *(("group", group_id) for group_id in direct_ids + inherited_ids)}
-            mount = components.mounts.get(owner.auth_mount)
-            if not owner.role and mount is not None and (alias := entity.get_alias(mount.accessor)) is not None:
-                usage_keys.add((owner.auth_mount, alias.name.lower()))
-        for usage_key in usage_keys:
-            _add_total(totals, usage_key, total)
-    return totals
+# --- holders
+
+
+class _HolderFinder:
+    """Decides one request for each principal that has a policy which allows it."""
+
+    def __init__(
+        self,
+        engine: SystemEngine,
+        usage: UsageQuery,
+        query: Query,
+        policies: Mapping[str, Policy],
+        granting_policies: Collection[str],
+    ) -> None:
+        self._engine = engine
+        self._components = engine.components
+        self._paths = usage.paths
+        self._filter = PrincipalFilter(engine.components, usage.authorizer, usage.paths)
+        self._query = query
+        self._policies = policies
+        self._granting_policies = frozenset(granting_policies)
+        self._restricting_policies = frozenset(
+            name
+            for name, policy in policies.items()
+            if any(rule.is_restriction or rule.has_constraints for rule in policy.rules)
+        )
+        self._totals: dict[Actor | Owner, Total] | None = None
+        self.visible_count = 0
+        self.hidden_count = 0
+
+    async def count_requests(self, callers: Mapping[Owner, Total]) -> None:
+        """Add up the requests of each entity, role and token."""
+        self._totals = {}
+        async for owner, total in iter_cooperatively(self._engine, callers.items()):
+            for key in (owner, *self._components.usage.last_activity.iter_actors(Caller(*owner))):
+                _add_total(self._totals, key, total)
+
+    async def list_holders(self, request: Request, limit: int) -> list[dict[str, Any]]:
+        """Count the holders, and describe the first ones that the caller may see."""
+        holders: list[dict[str, Any]] = []
+        if not self._granting_policies:
+            return holders
+        index = PrincipalIndex()
+        await index.load(self._engine, request)
+        async for _, principal in index.iter_principals(self._components, ScanPosition()):
+            credentials = [each for each in principal.credentials if self._list_granting(each)] if principal else []
+            if principal is None or not credentials:
+                continue
+            verdicts = [(await self._decide(principal, credential), credential) for credential in credentials]
+            verdict, credential = min(verdicts, key=lambda each: VERDICTS_WIDEST_FIRST.index(each[0]))
+            if not self._filter.is_visible(principal, credential, self._list_granting(credential)):
+                self.hidden_count += 1
+                continue
+            self.visible_count += 1
+            if len(holders) < limit:
+                holders.append(await self._describe(principal, verdict, credential))
+        return holders
+
+    def _list_granting(self, credential: Credential) -> list[str]:
+        return sorted(self._granting_policies.intersection(credential.policies))
+
+    async def _decide(self, principal: Principal, credential: Credential) -> Verdict:
+        # The creator of a token may omit any of a token role's policies.
+        selections = [(name,) for name in self._list_granting(credential)] if principal.is_token_role else []
+        identity = self._components.identity.get_template_context(principal.entity.id) if principal.entity else None
+        accesses = []
+        for names in selections or [credential.policies]:
+            policies = [self._policies[name] for name in dict.fromkeys(names) if name in self._policies]
+            access = await _decide_access_now(self._engine, policies, self._query, identity)
+            if access and (access is not Access.TEMPLATED or principal.has_unknown_entity):
+                accesses.append(access)
+        access = min(accesses, key=VERDICTS_WIDEST_FIRST.index, default=None)
+        if access and (guest := await credential.load_guest_authorizer(self._components, self._query.path)):
+            path = self._components.descendants.locate(self._query.path)[1]
+            limits = [await guest.find_access(operation, path) for operation in self._query.operations]
+            limit = min(filter(None, limits), key=VERDICTS_WIDEST_FIRST.index, default=None)
+            access = limit and select_narrower_access(access, limit)
+        if access is None:
+            return Access.OVERRIDDEN
+        may_be_restricted = not self._restricting_policies.isdisjoint(credential.unknown_policies)
+        return credential.find_caveat(may_be_restricted=may_be_restricted) or access
+
+    async def _describe(self, principal: Principal, verdict: Verdict, credential: Credential) -> dict[str, Any]:
+        policies = self._list_granting(credential)
+        sources = await principal.map_policy_sources(self._components)
+        groups = {group for name in policies for group in sources.get(name, ()) if group}
+        total = None
+        if self._totals is not None and principal.usage_keys:
+            # An application's requests are counted under its entity, and again under its role.
+            keys = principal.usage_keys[-1:] if principal.kind == "role" else principal.usage_keys
+            total = reduce(Total.merge, [self._totals[key] for key in keys if key in self._totals] or [Total(0, 0, 0)])
+        return {
+            "kind": principal.kind,
+            "name": principal.name,
+            "path": principal.path,
+            "entity_id": principal.entity.id if principal.entity else "",
+            "policies": policies,
+            "via": sorted(group for group in groups if self._paths.is_visible(f"identity/group/name/{group}")),
+            "access": verdict.value,
+            "source": credential.source,
+            "created_by": self._filter.format_creators(credential),
+            **_describe_total(total),
+        }
 
 
 PATHS: Final = (
@@ -239,7 +315,10 @@ PATHS: Final = (
             "path": Text("The path that policies are matched against."),
             "suggested_path": Text("The corrected path, if `path` lacks a KV version 2 prefix or starts with `v1/`."),
             "policies": AnyValue("The policies that allow the request, with name, access, line and path."),
-            "holders": AnyValue("Their holders, with kind, path, policies, access, requests and last_time."),
+            "holders": AnyValue(
+                "The people, roles and tokens that have these policies, with kind, name, path, entity_id, policies, "
+                "via, access, source, created_by, requests and last_time."
+            ),
             "callers": AnyValue("The callers that sent the request, with requests and last_time."),
             "has_usage": Bool("Whether requests are shown."),
             "totals": Map("The numbers of holders, hidden holders and callers, including those beyond the limit."),

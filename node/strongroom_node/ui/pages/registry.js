@@ -20,6 +20,8 @@ import { CONNECTIONS } from "./connect/connections.js";
 export const SYSTEM_TOOLS =
 	/^sys\/(policies\/password|quotas|sync\/(config|destinations\/)|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
 
+export const REVIEW_PATH = "sys/policies/review";
+
 /** Claim the paths that match `pattern` within the mounts of a type. */
 const matchInMounts = (type, pattern) => (path, mount) =>
 	mount?.type === type && pattern.test(path.slice(mount.path.length));
@@ -155,6 +157,15 @@ export const PAGES = [
 		menu: { group: "Access", title: "Explain access", icon: "help" },
 		load: () => import("./denied.js"),
 		examples: ["sys/explain?path=secret/data/team/db&operation=delete"],
+	},
+	{
+		id: "access-review",
+		path: REVIEW_PATH,
+		endpoint: REVIEW_PATH,
+		menu: { group: "Access", title: "Access review", icon: "eye", keywords: "who auditor report" },
+		needs: [REVIEW_PATH, "update", "sudo"],
+		load: () => import("./access_review.js"),
+		examples: ["sys/policies/review?path=secret/team/"],
 	},
 	{
 		id: "cluster",

@@ -1,7 +1,7 @@
 """The policy tools distinguish requests that need approval or MFA from those that are allowed or denied."""
 
 import pytest
-from support.harness.usage import rule
+from support.harness.usage import create_person, rule
 
 from strongroom_node.cli.formats.hcl_format import format_hcl
 from strongroom_node.policy.assertions import run_policy_tests
@@ -49,7 +49,7 @@ async def test_policy_explanation_for_a_child_namespace_path_includes_conditions
 
 
 async def test_sys_who_shows_whether_access_needs_approval_or_mfa_for_each_policy_and_entity(node):
-    await node.request("update", "identity/entity", name="ann", policies=["plain", "approved"])
+    await create_person(node, "ann", "plain", "approved")
     data = (await node.request("update", "sys/who", "root", {"path": PATH})).data
     accesses = {policy["name"]: policy["access"] for policy in data["policies"]}
     assert accesses == {"plain": "allowed", "approved": "needs_approval", "mfa": "needs_mfa"}

@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.node import running_node
-from support.harness.usage import create_operator, log_in, rule, send
+from support.harness.usage import create_operator, create_person, log_in, rule, send
 
 from strongroom_node.sdk.errors import PermissionDenied
 
@@ -14,7 +14,7 @@ async def find_who(node, token="root", path=PATH, **fields):
 
 
 def index_holders(data):
-    return {holder["path"]: (holder["access"], holder["requests"]) for holder in data["holders"]}
+    return {holder["name"]: (holder["access"], holder["requests"]) for holder in data["holders"]}
 
 
 async def test_policies_that_grant_access_are_listed_with_the_line_number_and_kind_of_access(node):
@@ -29,7 +29,7 @@ async def test_policies_that_grant_access_are_listed_with_the_line_number_and_ki
     assert [one["name"] for one in (await find_who(node, operation="write"))["policies"]] == ["writer"]
 
 
-async def test_roles_groups_and_entities_are_listed_with_their_request_counts(node):
+async def test_roles_members_and_entities_are_listed_with_their_request_counts(node):
     await node.policy("app", rule("secret/data/team/*", "read"))
     await node.policy("block", rule(PATH, "deny"))
     await node.policy("own", rule("secret/data/{{identity.entity.name}}/*", "read"))
@@ -41,7 +41,7 @@ async def test_roles_groups_and_entities_are_listed_with_their_request_counts(no
     inner = (await node.request("update", "identity/group", name="inner", member_entity_ids=[entity_id])).data["id"]
     await node.request("update", "identity/group", name="platform", policies=["app"], member_group_ids=[inner])
     for name in ("team", "hr"):
-        await node.request("update", "identity/entity", name=name, policies=["own"])
+        await create_person(node, name, "own")
     for token in (web, web, member, "root"):
         await send(node, "read", PATH, token)
     data = await find_who(node)
@@ -50,9 +50,12 @@ async def test_roles_groups_and_entities_are_listed_with_their_request_counts(no
         "auth/approle/role/backup": ("allowed", 0),
         "auth/approle/role/blocked": ("overridden", 0),
         "auth/token/roles/ci": ("allowed", 0),
-        "identity/group/name/platform": ("allowed", 1),
-        "identity/entity/name/team": ("allowed", 0),
-        "identity/entity/name/hr": ("overridden", 0),
+        "auth/approle/role/plain": ("allowed", 1),
+        "team": ("allowed", 0),
+        "hr": ("overridden", 0),
+    }
+    assert {holder["name"]: holder["via"] for holder in data["holders"] if holder["via"]} == {
+        "auth/approle/role/plain": ["platform"]
     }
     assert {caller["name"]: caller["requests"] for caller in data["callers"]} == {
         "auth/approle/ role web": 2,
@@ -72,7 +75,7 @@ async def test_users_and_group_mappings_of_auth_methods_are_listed(node):
     login = await node.request("update", "auth/userpass/login/Bob", "", password="p")
     await send(node, "read", PATH, login.auth.client_token)
     assert index_holders(await find_who(node)) == {
-        "auth/userpass/users/bob": ("allowed", 1),
+        "bob": ("allowed", 1),
         "auth/ldap/groups/ops": ("allowed", None),
         "auth/github/map/teams/dev": ("allowed", None),
     }

@@ -25,6 +25,7 @@ from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.engines.database.plugins import postgresql
 from strongroom_node.http.peers import PeerRequestHandler
+from strongroom_node.sdk.response import Auth
 from strongroom_node.seals.registry import create_seal
 from strongroom_node.storages.database import _create_database_member
 from strongroom_node.storages.raft import create_raft_member
@@ -67,6 +68,8 @@ class ModelCluster:
         self.clock = FakeClock()
         self.database = FakeDatabase()
         self.nodes: dict[str, MemberNode] = {}
+        self.issued_tokens: dict[str, tuple[str, Auth]] = {}
+        """The request path and the response of each token that was issued."""
         self._folder = folder
         self._dialect = None
         if postgres_url:
@@ -81,7 +84,10 @@ class ModelCluster:
 
     async def request(self, operation: str, path: str, /, **fields):
         await wait_until(lambda: self.active)
-        return await self.active.request(operation, path, **fields)
+        response = await self.active.request(operation, path, **fields)
+        if (auth := getattr(response, "auth", None)) is not None and auth.client_token:
+            self.issued_tokens.setdefault(auth.client_token, (path, auth))
+        return response
 
     async def run_background_work(self) -> None:
         """Do now what the active node would do within a minute: revocations, tasks, and erasing the expired trash."""

@@ -12,6 +12,8 @@ from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Any, NamedTuple
 
+import pytest
+from support.suites.credentials.access_review import AccessReview
 from support.suites.credentials.cluster import running_model_cluster
 from support.suites.credentials.model import UNDO_WINDOW_DAYS, Deviation
 from support.suites.credentials.operations.mounts import write_app_policy
@@ -21,9 +23,11 @@ from support.suites.credentials.world import World
 from strongroom_node.sdk.errors import RequestError
 
 STEPS = 55
+REVIEW_STEPS = 36
+"""Fewer, because each step logs everyone in."""
 BUILDING_STEPS = 25
 """These first steps have no restores, which would spend the time on an empty cluster. The last of them is a save."""
-SHRINK_SECONDS_MAX = 100
+SHRINK_SECONDS_MAX = 15
 """Leaves time to print the history before the test's timeout."""
 THEMES = (
     "userpass",
@@ -35,6 +39,7 @@ THEMES = (
     "approle namespaces",
 )
 """The areas of consecutive seeds. A history with few areas uses each object often, and so reaches rare states."""
+REVIEW_THEMES = ("userpass", "approle", "providers", "userpass namespaces", "userpass approle providers")
 EXTRA_AREAS = ("", "", "namespaces", "namespaces", "exact", "exact", "kv", "transit", "pki", "database", "userpass")
 WEIGHT_FACTORS = (0.3, 1, 1, 2)
 """Each history favors other operations: one that seldom deletes its mount gets further inside it."""
@@ -72,9 +77,13 @@ class History:
     node_count: int = 1
     postgres_url: str = ""
     is_wanted: Callable[[Deviation], bool] = lambda _deviation: True
+    ldap_url: str = ""
+    """A directory makes this a history of people and their policies, in which each step checks the access review."""
 
     @property
     def areas(self) -> frozenset[str]:
+        if self.ldap_url:
+            return frozenset(f"review {REVIEW_THEMES[self.seed % len(REVIEW_THEMES)]}".split())
         extra_area = random.Random(self.seed).choice(EXTRA_AREAS)
         return frozenset(f"{THEMES[self.seed % len(THEMES)]} {extra_area} {'failover' * (self.node_count > 1)}".split())
 
@@ -84,6 +93,8 @@ class History:
             world = World(cluster, self.areas)
             outcome = Outcome(cases=world.model.cases)
             await write_app_policy(world, world.model.root)
+            if self.ldap_url:
+                world.review = await AccessReview.start(world, self.ldap_url)
             for number, name, arguments in self._draw(world) if steps is None else _replay(world, steps):
                 outcome.steps.append(Step(number, name, _label(arguments)))
                 world.step_number = number
@@ -98,7 +109,7 @@ class History:
         draw = random.Random(f"steps {self.seed}")
         names = sorted(name for name, each in OPERATIONS.items() if not each.areas or each.areas & world.areas)
         weights = [OPERATIONS[name].weight * draw.choice(WEIGHT_FACTORS) for name in names]
-        for number in range(1, STEPS):
+        for number in range(1, REVIEW_STEPS if self.ldap_url else STEPS):
             name, choices = "save", [{}] if number == BUILDING_STEPS else []
             while not choices:
                 (name,) = draw.choices(names, weights)
@@ -155,6 +166,24 @@ async def _run_step(world: World, operation: Operation, arguments: dict[str, Any
     try:
         await world.remove_due_aliases()
         await operation.run(world, **arguments)
+        if world.review:  # before the probes, whose logins create entities and tokens
+            await world.review.check()
         await world.compare(is_complete=operation.probes_all)
     except RequestError as error:
         world.model.deviations.append(Deviation("a request failed", operation.run.__name__, repr(error)))
+
+
+async def check_histories(seeds: range, required_cases=frozenset(), **options) -> Counter[str]:
+    """Check the histories, and further ones while a required case is missing. Print how many had each case."""
+    counts = Counter()
+    seed = seeds.start
+    while seed in seeds or required_cases - counts.keys():
+        assert seed < seeds.start + 3 * len(seeds), f"no history has the cases {required_cases - counts.keys()}"
+        counts.update((await History(seed, **options).check()).keys())
+        seed += 1
+    print(*(f"{count:>4} of {seed - seeds.start}: {case}" for case, count in sorted(counts.items())), sep="\n")
+    return counts
+
+
+def split_seeds(start: int, stop: int, size: int) -> list:
+    return [pytest.param(range(first, min(first + size, stop)), id=str(first)) for first in range(start, stop, size)]

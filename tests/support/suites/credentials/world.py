@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 from support.harness.clusters.restores import decode_data
@@ -11,6 +11,9 @@ from support.suites.credentials.cluster import ModelCluster
 from support.suites.credentials.model import CONTAINERS, Item, Model, Snapshot
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
+
+if TYPE_CHECKING:
+    from support.suites.credentials.access_review import AccessReview
 
 REVIVED = "works, although it has ended"
 LOST = "does not work, although it has not ended"
@@ -53,6 +56,8 @@ class World:
         """The items about which the manual promises nothing any more."""
         self.scheduled_aliases: set[Item] = set()
         """The aliases of deleted users that have existed ever since the deletion."""
+        self.review: AccessReview | None = None
+        """Set in the histories that compare the access review with the cluster."""
         self._observations: dict[Claim, bool] = {}
 
     async def write(self, path: str, /, **fields):

@@ -25,6 +25,8 @@ from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.concurrency.pacing import Pacer
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_if_large
+from strongroom_node.system.policy_tools.credentials import Credential
+from strongroom_node.tokens.policies import DEFAULT_POLICY
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -49,12 +51,15 @@ class FolderAccess:
         """Set up empty caches."""
         self._engine = engine
         self._folder = folder
+        self._omitted_policy = "" if folder else DEFAULT_POLICY  # everyone in the namespace would have its rows
         self._now = engine.components.now()
         self._pacer = Pacer()
         self._rules: dict[str, list[ResolvedRule]] = {}
         self._policy_sets: dict[frozenset[str], PolicySet] = {}
         self._policy_bytes = 0
         self._queries: dict[Sample, Query] = {}
+        self._has_restrictions: dict[frozenset[str], bool] = {}
+        self._namespace_path = folder.removesuffix(engine.components.descendants.locate(folder)[1])
         route = find_route(engine.components.router, folder)
         # A name in the folder is canonicalized only on a declared path, which the sample of a wildcard is not.
         self._route_patterns = [
@@ -78,19 +83,33 @@ class FolderAccess:
         return [rule for name in names for rule in self._rules[name]]
 
     async def list_grants(
-        self, names: Collection[str], identity: IdentityContext | None, *, is_role: bool = False
+        self, credential: Credential, identity: IdentityContext | None, *, has_unknown_entity: bool
     ) -> list[Grant]:
-        """Return what a token with these policies may do. For a role, add what its templates may allow."""
-        rules = await self.list_rules(names)
+        """Return what a token may do. If its entity is unknown, add what its templates may allow."""
+        rules = await self.list_rules(credential.policies)
         if not rules:
             return []
-        acl = await self._compile_acl(names, identity)
+        acl = await self._compile_acl(credential.policies, identity)
+        components = self._engine.components
+        guest = await credential.load_guest_authorizer(components, self._folder)
         rendered_rules, _denials = render_rules(rules, identity)
         collector = GrantCollector(acl, self._folder)
-        for sample in collector.iter_samples(rendered_rules, self._route_patterns):
-            collector.add_sample(await self._route(acl, sample))
+        for sample in collector.iter_samples(rendered_rules, self._route_patterns, self._omitted_policy):
+            access_max: Access | None = Access.ALLOWED
+            if guest is not None:
+                access_max = await guest.find_access(sample.operation, sample.path.removeprefix(self._namespace_path))
+            if access_max is not None:
+                collector.add_sample(await self._route(acl, sample), access_max)
             await self._pacer.add_work(_CHECK_COST)
-        return collector.list_grants() + (list_templated_grants(rules, self._folder) if is_role else [])
+        grants = collector.list_grants() + (list_templated_grants(rules, self._folder) if has_unknown_entity else [])
+        return [grant for grant in grants if grant.policy != self._omitted_policy]
+
+    async def has_restrictions(self, names: frozenset[str]) -> bool:
+        """Return whether one of these policies could take access below the folder from a token."""
+        if names not in self._has_restrictions:
+            rules = await self.list_rules(names)
+            self._has_restrictions[names] = any(rule.is_restriction or rule.has_constraints for _, _, rule in rules)
+        return self._has_restrictions[names]
 
     async def decide_token_roles(
         self, names: Collection[str], identity: IdentityContext | None, roles: Collection[str]

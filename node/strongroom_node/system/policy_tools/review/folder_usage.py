@@ -119,8 +119,12 @@ def _list_usage_keys(caller: Caller, stored: LastActivity) -> list[UsageKey]:
 
 def _list_notes(query: UsageQuery) -> list[str]:
     notes = list(query.warnings)
-    if 0 < query.counting_since <= query.since:
-        notes.append(f"last_used covers 30 days. Counting began at {format_time(query.counting_since)}.")
+    if query.counting_since:
+        since = format_time(max(query.counting_since, query.since))
+        notes.append(
+            f"An empty last_used means no use since {since}, and an empty last_active no request since "
+            f"{format_time(query.counting_since)}."
+        )
     if not query.authorizer.is_root:
         notes.append("last_used ignores the requests to paths that this token may not list.")
     return notes

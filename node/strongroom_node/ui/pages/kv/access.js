@@ -2,14 +2,15 @@
 
 import { loadCapabilities, OWN_WARNINGS, send } from "../../api.js";
 import { catalog } from "../../catalog.js";
-import { Badge, Field, Muted, Notice, Options } from "../../components/basics.js";
+import { Field, Muted, Notice, Options } from "../../components/basics.js";
 import { Page, Section, Time } from "../../components/page.js";
 import { Table } from "../../components/table.js";
-import { formatLabel, formatTimesIn, pluralize } from "../../format.js";
+import { formatTimesIn, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { currentNamespace, link, navigate, reload } from "../../router.js";
 import { FIND } from "../audit/entries.js";
 import { Caller } from "../people/caller.js";
+import { createPrincipalCells, Lines, Verdict } from "../people/principal.js";
 import { describeShare, loadOpenLinks } from "../share/links.js";
 import { describeHeader } from "./secret.js";
 import { loadPermissions } from "./store.js";
@@ -17,33 +18,29 @@ import { loadPermissions } from "./store.js";
 const AUDIT_ENTRIES_MAX = 1000; // the server's limit for each node
 const OPERATIONS = { read: "Read", write: "Change", delete: "Delete" };
 
-const Access = ({ access }) => Badge(access === "allowed" ? "ok" : "", formatLabel(access));
-const PolicyLink = (name) => h("a", { class: "entry", href: link(`sys/policies/acl/${name}`) }, name);
 const USAGE_COLUMNS = [
 	{ title: "Requests", class: "number kv-detail", cell: (row) => row.requests?.toLocaleString("en") },
 	{ title: "Last", class: "kv-detail", cell: (row) => row.last_time && Time(row.last_time) },
 ];
-/** Name a user as the People page does, and any other holder by its path. */
-function Holder({ path }) {
-	const [, mount, user] = path.match(/^auth\/(.+)\/users\/([^/]+)$/) ?? [];
-	return h(
-		"a",
-		{ class: user ? "entry" : "entry mono", href: link(path), title: path },
-		user ? `${user} (${mount})` : path,
-	);
-}
 
-const HOLDER_COLUMNS = [
-	{ title: "Holder", cell: Holder },
-	{ title: "Policies", cell: (row) => row.policies.join(", ") },
-	{ title: "Access", cell: Access },
-	...USAGE_COLUMNS,
-];
-const POLICY_COLUMNS = [
-	{ title: "Policy", cell: (row) => PolicyLink(row.name) },
-	{ title: "Rule", cell: (row) => [h("code", null, row.path), Muted(`, line ${row.line}`)] },
-	{ title: "Access", cell: Access },
-];
+function createColumns() {
+	const { Principal, Policy } = createPrincipalCells();
+	const Policies = ({ policies, via }) => Lines(policies.join(", "), via?.length > 0 && `via ${via.join(", ")}`);
+	const access = { title: "Access", cell: (row) => Verdict(row.access) };
+	return {
+		holders: [
+			{ title: "Holder", cell: (row) => Principal(row.name ?? row.path, row) },
+			{ title: "Policies", cell: Policies },
+			access,
+			...USAGE_COLUMNS,
+		],
+		policies: [
+			{ title: "Policy", cell: (row) => Policy(row.name) },
+			{ title: "Rule", cell: (row) => [h("code", null, row.path), Muted(`, line ${row.line}`)] },
+			access,
+		],
+	};
+}
 
 const List = ({ title, columns, rows, total = rows.length, empty }) =>
 	Section(
@@ -106,6 +103,7 @@ export async function openAccess({ query, signal }, secret) {
 		findShares(secret, signal),
 		loadOpenLinks(secret.api.data, reload),
 	]);
+	const columns = createColumns();
 	const onchange = (event) => navigate(secret.path, { view: "access", operation: event.target.value });
 	return () =>
 		Page(
@@ -120,13 +118,13 @@ export async function openAccess({ query, signal }, secret) {
 			),
 			warnings?.map((warning) => Notice("info", formatTimesIn(warning))),
 			List({
-				title: "People, groups and roles",
-				columns: HOLDER_COLUMNS,
+				title: "People, roles and tokens",
+				columns: columns.holders,
 				rows: data.holders,
 				total: data.totals.holders + data.totals.hidden_holders,
 				empty: "None holds a policy that allows this.",
 			}),
-			List({ title: "Policies", columns: POLICY_COLUMNS, rows: data.policies, empty: "Only root tokens may do this." }),
+			List({ title: "Policies", columns: columns.policies, rows: data.policies, empty: "Only root tokens may do this." }),
 			data.has_usage &&
 				List({
 					title: "Callers in the last 30 days",

@@ -11,13 +11,12 @@ import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
 import { Author } from "../people/caller.js";
-import { isAvailable } from "../registry.js";
+import { isAvailable, REVIEW_PATH } from "../registry.js";
 import { SecretResults, scanSecrets } from "../search.js";
 import { WRAP_PATH } from "../share/create.js";
 import { confirmDeletion, confirmReturn, confirmTransfer } from "./bulk.js";
 import { buildList, CubbyholeWarning, describeState, locate, readSecret } from "./store.js";
 
-export const REVIEW_PATH = "sys/policies/review";
 const OWN_PATHS = "Your token may not list all of this folder, but it can use these paths.";
 
 /** Look up the capabilities that the views of a folder need. */

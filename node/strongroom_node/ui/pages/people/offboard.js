@@ -15,6 +15,8 @@ import { formatName, formatTypedName } from "./directory.js";
 export const OFFBOARD = "sys/offboard/";
 const POLL_MILLISECONDS = 1000;
 
+const SURVIVING_TOKENS_MAX = 10;
+
 const REVOKED = { tokens: "token", child_tokens: "child token", leases: "leased secret" };
 const WITHDRAWN = {
 	shares: "share",
@@ -29,6 +31,22 @@ const formatCounts = (counts, nouns) =>
 		.map(([kind, noun]) => (counts[kind] === null ? `any ${noun}s` : pluralize(counts[kind], noun)))
 		.join(", ");
 
+/** Name the tokens that outlive their creator. `tokens` is null if the caller may not see them. */
+export function SurvivingTokens(tokens) {
+	if (!tokens) return " Any orphan tokens that they created keep working; the access review names their creator.";
+	const describe = ({ display_name: name, policies, expire_time: time }) =>
+		h("li", null, h("code", null, name), ` with ${policies.join(", ")}, `, time ? ["expires ", Time(time)] : "never expires");
+	return (
+		tokens.length > 0 &&
+		h(
+			"div",
+			null,
+			`${pluralize(tokens.length, "orphan token")} that they created will keep working until you revoke ${tokens.length > 1 ? "them" : "it"} under Tokens:`,
+			h("ul", null, tokens.slice(0, SURVIVING_TOKENS_MAX).map(describe), tokens.length > SURVIVING_TOKENS_MAX && h("li", null, "and more")),
+		)
+	);
+}
+
 export async function offboardPerson(entity) {
 	const path = OFFBOARD + entity.id;
 	const plan = await read(path, { report: false });
@@ -38,8 +56,9 @@ export async function offboardPerson(entity) {
 		title: `Offboard ${formatName(entity)}?`,
 		text: [
 			plan.is_self && h("strong", null, "This is you: your session ends, and you cannot log in again. "),
-			`This disables the entity, and revokes ${formatCounts(plan.holdings, REVOKED)} and all batch tokens.`,
+			`This disables the entity, and revokes ${formatCounts(plan.holdings, REVOKED)} and their own batch tokens.`,
 			` It withdraws ${formatCounts(plan.holdings, WITHDRAWN)}.`,
+			SurvivingTokens(plan.surviving_tokens),
 		],
 		action: "Offboard",
 		name: formatTypedName(entity),

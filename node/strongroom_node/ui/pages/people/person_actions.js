@@ -25,6 +25,7 @@ import {
 	readGroups,
 	subtract,
 } from "./directory.js";
+import { OFFBOARD, SurvivingTokens } from "./offboard.js";
 import { createPasswordForm } from "./password_form.js";
 import { MembershipWarning } from "./team_names.js";
 
@@ -100,7 +101,7 @@ export async function toggleDisabled(entity) {
 		title: `${action} ${formatName(entity)}?`,
 		text: entity.disabled
 			? "They can log in again, and their unexpired tokens work again, unless they were offboarded."
-			: `They cannot log in, and all their tokens are rejected until you enable them again. Their leased secrets, such as database users, work until you revoke them under Live tokens.${describeSelf(entity)}`,
+			: `They cannot log in, and the tokens of their logins are rejected until you enable them again. Their leased secrets, such as database users, work until you revoke them under Live tokens.${describeSelf(entity)}`,
 		action,
 		kind: entity.disabled ? "primary" : "danger",
 		run: () => write(ENTITY + entity.id, { disabled: !entity.disabled }),
@@ -139,15 +140,17 @@ export async function revokeTokens(entity) {
 	if (isDone) reload();
 }
 
-export async function deletePerson(entity) {
+export async function deletePerson(entity, canReadPlan) {
+	const plan = canReadPlan ? await read(OFFBOARD + entity.id, { report: false }) : null;
 	const userPaths = entity.aliases.map(findUserPath).filter(Boolean);
 	const isDone = await confirmAction({
 		title: `Delete ${formatName(entity)}?`,
 		text: [
 			`This deletes ${["the entity with its memberships and MFA secrets", ...userPaths].join(", and ")}.`,
-			` Their tokens are rejected, and the leased secrets of their personal logins are revoked.${describeSelf(entity)}`,
+			` The tokens of their logins are rejected, and the leased secrets of their personal logins are revoked.${describeSelf(entity)}`,
 			userPaths.length < entity.aliases.length &&
 				" Their other logins still work, and create a new entity. To block those, disable the person instead.",
+			SurvivingTokens(plan?.surviving_tokens),
 		],
 		action: "Delete",
 		name: formatTypedName(entity),

@@ -65,6 +65,7 @@ export const TokenProperties = (token) =>
 		["Policies", Policies(token.policies)],
 		token.identity_policies && ["From its identity", References(POLICIES, token.identity_policies)],
 		["Issued", [Time(token.creation_time * 1000), Muted(" by "), h("code", null, token.path)]],
+		token.created_by && ["Created by", token.created_by.join(", then ")],
 		["Expires", Expiry(token)],
 		["Renewable", describeRenewal(token)],
 		["Parent", token.orphan ? "None (orphan)" : "Revoked together with the token that created it"],

@@ -30,8 +30,8 @@ def test_review_through_a_standby_continues_after_a_failover(tmp_path):
         streams = Streams(io.BytesIO(), out, io.StringIO())
         assert run(["policy", "review", "-format=json", "secret/pay/"], environment, streams) == 0
         expected = json.loads(out.getvalue())["rows"]
-        assert len(expected) == 13
-        assert [row["identity"] for row in expected if row["last_used"]] == ["auth/token/roles/role0"]
+        assert len(expected) == 14
+        assert [row["identity"] for row in expected if row["last_used"]] == ["auth/token/roles/role0", "token"]
 
         def fetch_page(cursor):
             return cluster.root(

@@ -101,7 +101,8 @@ async def test_user_has_the_dates_of_its_entity_and_a_group_mapping_has_none(nod
     alias = await node.request("update", "identity/entity-alias", name="bob", mount_accessor=accessor)
     key = CounterKey(Caller(alias.data["canonical_id"], "auth/ldap/"), "read", FOLDER + "db", PathKind.EXACT, True)
     await node.core.components.usage.counters.append([(key, Total(1, int(node.time), int(node.time)))])
-    assert await list_role_dates(node) == [(FOLDER + "*", TODAY, TODAY), (FOLDER + "*", "unknown", "unknown")]
+    assert await list_role_dates(node) == [(FOLDER + "*", "unknown", "unknown")]
+    assert select_columns(await fetch_review(node), "identity", "last_used", "last_active") == [("bob", TODAY, TODAY)]
 
 
 async def test_last_active_outlives_the_counters_and_a_move_of_the_mount_but_not_an_erasure(node):
@@ -109,9 +110,7 @@ async def test_last_active_outlives_the_counters_and_a_move_of_the_mount_but_not
     await send(node, "read", FOLDER + "db", token)
     await pass_days(node, 90)
     await node.request("update", "sys/remount", "root", {"from": "auth/approle", "to": "auth/apps"})
-    report = await fetch_review(node)
-    for kind in ("entity", "role"):
-        assert select_columns(report, "last_used", "last_active", kind=kind) == [(None, TODAY)]
+    assert await list_role_dates(node) == [(FOLDER + "*", None, TODAY)]
     await node.request("delete", "sys/usage/counters")
     assert await list_role_dates(node) == [(FOLDER + "*", None, None)]
 

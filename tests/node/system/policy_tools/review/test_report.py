@@ -2,22 +2,27 @@
 
 import msgspec
 import pytest
-from support.harness.namespaces import create_namespaces, create_token, run_due_work
-from support.harness.usage import FOLDER, create_company, fetch_review, log_in, rule, select_columns, send
+from support.harness.namespaces import create_namespaces, create_token
+from support.harness.usage import (
+    FOLDER,
+    create_company,
+    create_person,
+    fetch_review,
+    log_in,
+    rule,
+    select_columns,
+    send,
+)
 
 from strongroom_node.cli.commands.policy_review import _list_auditor_rules
 from strongroom_node.cli.output_policy import format_policy
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
-from strongroom_node.system.policy_tools.review.report import _Review
+from strongroom_node.system.policy_tools.review.rows import RowBuilder
 
 REVIEW = "sys/policies/review"
 ALL = FOLDER + "*"
 READ = rule(ALL, "read")
 APPROVAL = 'control_group { factor "lead" { identity { group_names = ["leads"] \n approvals = 1 } } }'
-
-
-async def create_entity(node, name, *policies, **fields):
-    return (await node.request("update", "identity/entity", name=name, policies=list(policies), **fields)).data["id"]
 
 
 async def create_auditor(node, extra_rules="", folder=FOLDER):
@@ -29,11 +34,11 @@ async def create_auditor(node, extra_rules="", folder=FOLDER):
 async def company(node):
     """Give access to a member of a nested group, a disabled entity, a role and a loose token."""
     await node.policy("pay", READ)
-    ann = await create_entity(node, "ann")
+    ann = await create_person(node, "ann")
     inner = (await node.request("update", "identity/group", name="inner", member_entity_ids=[ann])).data["id"]
     await node.request("update", "identity/group", name="payers", policies=["pay"], member_group_ids=[inner])
-    await create_entity(node, "left", "pay", disabled=True)
-    await create_entity(node, "outsider")
+    await create_person(node, "left", "pay", disabled=True)
+    await create_person(node, "outsider")
     await log_in(node, "web", "pay")
     node.loose_token = await node.token("pay", display_name="script")
     return node
@@ -65,9 +70,9 @@ async def test_temporary_access_is_listed_with_the_condition_of_its_token_role(n
     await node.policy("direct", rule("auth/token/create/*", "update"))
     await node.request("update", "auth/token/roles/production", allowed_policies=["production", "block"])
     await node.request("update", "auth/token/roles/orphan", allowed_policies_glob=["prod*"], orphan=True)
-    await create_entity(node, "bob", "oncall")
-    await create_entity(node, "blocked", "direct", "block")
-    await create_entity(node, "outsider")
+    await create_person(node, "bob", "oncall")
+    await create_person(node, "blocked", "direct", "block")
+    await create_person(node, "outsider")
     report = await fetch_review(node)
     assert select_columns(report, "identity", "capabilities", "access", "policy", "via", "last_used") == [
         ("blocked", "read update", "allowed", "production", "auth/token/create/orphan", "unknown"),
@@ -99,7 +104,8 @@ async def test_each_kind_of_access_has_its_own_row_and_an_expired_rule_has_none(
     await node.policy(
         "old", rule(FOLDER + "{{identity.entity.id}}", "read", extra='expiration = "2023-11-15T00:00:00Z"')
     )
-    await log_in(node, "web", "pay", "own", "block", "old")
+    await node.request("update", "sys/auth/approle", type="approle")
+    await node.request("update", "auth/approle/role/web", token_policies=["pay", "own", "block", "old"])
     node.time += 86_400
     assert select_columns(await fetch_review(node), "path", "capabilities", "access", kind="role") == [
         (ALL, "read", "allowed"),
@@ -116,10 +122,14 @@ async def test_token_is_listed_while_it_is_usable_and_has_a_policy_that_its_role
     await node.token("pay", ttl="1s")
     node.time += 2
     entity = node.core.components.identity.get_entity(node.core.components.tokens.lookup(login).entity_id)
-    tokens = select_columns(await fetch_review(node), "identity", "policy", kind="token")
-    assert tokens == [(f"approle ({entity.name})", "pay"), ("token", "root")]
+    report = await fetch_review(node)
+    assert select_columns(report, "identity", "policy", "source", kind="role") == [
+        ("auth/approle/role/web", "more", "auth/approle/role/web"),
+        ("auth/approle/role/web", "pay", "token of auth/approle/"),
+    ]
+    assert select_columns(report, "identity", "policy", kind="token") == [("token", "root")]
     await node.request("update", f"identity/entity/id/{entity.id}", disabled=True)
-    assert select_columns(await fetch_review(node), "identity", kind="token") == [("token",)]
+    assert select_columns(await fetch_review(node), "policy", "access", kind="role") == [("more", "disabled")]
 
 
 async def test_review_of_the_namespace_omits_only_the_default_policy(company):
@@ -163,6 +173,7 @@ async def test_printed_auditor_policy_gives_the_complete_report_and_no_secret(co
         ("identity/entity/name/ann", ["ann"]),
         ("identity/group/name/payers", ["ann"]),
         ("auth/approle/role/*", ["auth/approle/role/web"]),
+        ("auth/ldap/*", ["ann", "left"]),
         ("auth/token/accessors/", ["token", "token", "token-script"]),
         ("sys/policies/acl/pay", ["ann", "left", "auth/approle/role/web", "token-script"]),
     ],
@@ -246,7 +257,7 @@ async def test_kv_folder_of_a_child_namespace_means_its_data(node):
     await create_namespaces(node, "a")
     await node.request("update", "a/sys/mounts/secret", type="kv-v2")
     await node.policy("pay", rule(f"a/{ALL}", "read"))
-    await create_entity(node, "ann", "pay")
+    await create_person(node, "ann", "pay")
     report = await fetch_review(node, "a/secret/pay/")
     assert select_columns(report, "identity", "path") == [("ann", f"a/{ALL}")]
     assert "in the namespace a/" in report["notes"][-1]
@@ -257,18 +268,19 @@ async def test_token_is_listed_if_it_lacks_a_policy_that_now_overrides_the_acces
     await node.policy("block", rule(ALL, "deny"))
     await node.policy("unrelated", rule("kv/*", "read"))
     token = await log_in(node, "web", "pay")
-    for gained_policy, kind in (("unrelated", "role"), ("block", "token")):
+    for gained_policy, source in (("unrelated", "auth/approle/role/web"), ("block", "token of auth/approle/")):
         await node.request("update", "auth/approle/role/web", token_policies=["pay", gained_policy])
         assert await send(node, "read", FOLDER + "db", token)
-        assert [row["kind"] for row in (await fetch_review(node))["rows"] if row["policy"] == "pay"] == [kind]
+        assert [row["source"] for row in (await fetch_review(node))["rows"] if row["policy"] == "pay"] == [source]
 
 
-async def test_token_of_a_token_role_is_not_listed_for_omitting_an_allowed_policy(node):
+async def test_like_tokens_of_a_token_role_share_a_row_and_directly_created_ones_do_not(node):
     await node.policy("pay", READ)
-    await node.policy("block", rule(ALL, "deny"))
-    await node.request("update", "auth/token/roles/any", allowed_policies=["pay", "block"])
-    await node.request("update", "auth/token/create/any", policies=["pay"])
-    assert select_columns(await fetch_review(node), "policy", kind="token") == [("root",)]
+    await node.request("update", "auth/token/roles/any", allowed_policies=["pay"])
+    for path in ("create/any", "create/any", "create", "create"):
+        await node.request("update", f"auth/token/{path}", policies=["pay"], display_name=path)
+    names = select_columns(await fetch_review(node), "identity", kind="token")
+    assert names == [("token",), ("token-create",), ("token-create",), ("token-create-any",)]
 
 
 @pytest.mark.slow
@@ -282,11 +294,11 @@ async def test_none_of_1100_people_is_cut_off(node):
 async def test_rule_is_allowed_if_only_some_of_its_paths_need_approval(node):
     await node.policy("pay", READ)
     await node.policy("controlled", rule("secret/+/pay/+", "read", extra=APPROVAL))
-    await create_entity(node, "ann", "pay", "controlled")
+    await create_person(node, "ann", "pay", "controlled")
     assert select_columns(await fetch_review(node), "policy", "access") == [("pay", "allowed")]
 
 
-async def test_temporary_access_of_a_role_is_listed_for_its_child_token_but_not_again_for_its_login(node):
+async def test_temporary_access_of_a_role_is_listed_once_for_its_login_and_tokens(node):
     await node.policy("pay", READ)
     await node.policy("creator", rule("auth/token/create*", "update"))
     await node.request("update", "auth/token/roles/pay", allowed_policies=["pay"])
@@ -294,24 +306,18 @@ async def test_temporary_access_of_a_role_is_listed_for_its_child_token_but_not_
     rows = [row for row in (await fetch_review(node))["rows"] if row["via"] == "auth/token/create/pay"]
     assert [(row["identity"].partition(" ")[0], row["last_used"]) for row in rows] == [
         ("auth/approle/role/web", "unknown"),
-        ("token-child", "unknown"),
     ]
 
 
-@pytest.mark.parametrize("kind", ["entity", "token"])
-async def test_identity_that_is_deleted_during_a_page_is_skipped(node, monkeypatch, kind):
+async def test_entity_that_is_deleted_during_a_page_is_skipped(node, monkeypatch):
     await node.policy("pay", READ)
-    deletions = []
-    for name in ("ann", "bob", "eve"):
-        deletions.append(("delete", f"identity/entity/id/{await create_entity(node, name, 'pay')}", "root"))
-        deletions.append(("update", "auth/token/revoke", "root", {"token": await node.token("pay")}))
-    add_rows = _Review.add_rows
+    paths = [f"identity/entity/id/{await create_person(node, name, 'pay')}" for name in ("ann", "bob", "eve")]
+    add_rows = RowBuilder.add_rows
 
-    async def add_rows_and_delete_all(review, identity):
-        await add_rows(review, identity)
-        while deletions and identity.kind == kind and "pay" in identity.policies:
-            await node.request(*deletions.pop())
-            await run_due_work(node)
+    async def add_rows_and_delete_all(builder, principal):
+        await add_rows(builder, principal)
+        while paths:
+            await node.request("delete", paths.pop())
 
-    monkeypatch.setattr(_Review, "add_rows", add_rows_and_delete_all)
-    assert select_columns(await fetch_review(node), "policy", kind=kind).count(("pay",)) == 1
+    monkeypatch.setattr(RowBuilder, "add_rows", add_rows_and_delete_all)
+    assert select_columns(await fetch_review(node), "policy") == [("pay",)]

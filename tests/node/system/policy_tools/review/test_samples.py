@@ -1,54 +1,20 @@
-"""A person is listed for a folder exactly if their own token has access there, under generated policies and groups."""
+"""Sample paths find each rule that gives access below a folder, and no other. test_model.py covers who has the rules."""
 
 import random
-import time
 from itertools import product
 
 import pytest
-from joserfc import jwt
-from support.fakes.kubernetes import public_pem, signing_key
 from support.harness.node import store_policy
-from support.harness.usage import fetch_review, rule, select_columns, send
+from support.harness.usage import fetch_review, log_in, rule, select_columns, send
 
 from strongroom_node.policy.patterns.matching import is_match
 from strongroom_node.policy.samples import narrow_pattern
 
-PEOPLE = {"a": ["g0"], "b": ["g1"], "c+": ["g0", "g2"], "d": []}
-"""Each person's external groups. The name `c+` is unsafe in a template."""
 SEGMENTS = ("a", "b", "+", "+", "{{identity.entity.name}}")
 NAMES = ("a", "b", "d", "ax", "x")
 """The names that rules can have, one that only `a*` matches, and one that only wildcards match."""
 CAPABILITIES = (["read"], ["list"], ["read", "list"], ["update"], ["deny"], ["deny"])
-POLICIES = ("p0", "p1", "p2", "p3")
-
-
-async def log_in_people(node):
-    """Nest the external groups in two levels of groups with policies, and return each person's token."""
-    await node.request("update", "sys/mounts/kv", type="kv")
-    await node.request("update", "sys/auth/jwt", type="jwt")
-    await node.request("update", "auth/jwt/config", jwt_validation_pubkeys=[public_pem("issuer")])
-    role = {"role_type": "jwt", "user_claim": "sub", "groups_claim": "groups", "bound_audiences": ["test"]}
-    await node.request("update", "auth/jwt/role/people", **role)
-    accessor = node.core.components.mounts.get("auth/jwt/").accessor
-    ids = []
-    for name, policies in (("g0", ["p0"]), ("g1", []), ("g2", ["p1"])):
-        ids.append(
-            (await node.request("update", "identity/group", name=name, type="external", policies=policies)).data["id"]
-        )
-        await node.request("update", "identity/group-alias", name=name, mount_accessor=accessor, canonical_id=ids[-1])
-    inner = await node.request("update", "identity/group", name="inner", policies=["p2"], member_group_ids=ids[1:])
-    await node.request(
-        "update", "identity/group", name="outer", policies=["p3"], member_group_ids=[inner.data["id"], ids[0]]
-    )
-    tokens = {}
-    for name, groups in PEOPLE.items():
-        entity = await node.request("update", "identity/entity", name=name, policies=["p1"] if name == "d" else [])
-        alias = {"name": name, "mount_accessor": accessor, "canonical_id": entity.data["id"]}
-        await node.request("update", "identity/entity-alias", **alias)
-        claims = {"sub": name, "groups": groups, "aud": "test", "iat": int(node.time), "exp": int(time.time()) + 600}
-        signed = jwt.encode({"alg": "RS256"}, claims, signing_key("issuer"))
-        tokens[name] = (await node.request("update", "auth/jwt/login", "", role="people", jwt=signed)).auth.client_token
-    return tokens
+POLICIES = ("p0", "p1", "p2")
 
 
 def generate_rule(generator):
@@ -75,8 +41,13 @@ def iter_requests(folder):
         pytest.param(range(8, 300), marks=[pytest.mark.slow, pytest.mark.timeout(900)], id="many"),
     ],
 )
-async def test_person_is_listed_for_a_folder_exactly_if_their_own_token_has_access_there(node, seeds):
-    tokens = await log_in_people(node)
+async def test_rows_cover_exactly_the_paths_that_generated_rules_allow(node, seeds):
+    await node.request("update", "sys/mounts/kv", type="kv")
+    tokens = {}
+    for name, role, policies in (("a", "a", POLICIES), ("c+", "c", POLICIES[1:])):  # `c+` is unsafe in a template
+        tokens[name] = await log_in(node, role, *policies)
+        entity_id = node.core.components.tokens.lookup(tokens[name]).entity_id
+        await node.request("update", f"identity/entity/id/{entity_id}", name=name)
     outcomes = set()
     for seed in seeds:
         generator = random.Random(seed)

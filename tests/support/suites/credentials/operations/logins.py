@@ -39,9 +39,10 @@ async def create_user(world, mount, name):
 
 @operation("userpass", 2, user=select("user"))
 async def change_password(world, user):
-    world.model.end(world.model.find(user, "password", ""))
+    former_password = world.model.find(user, "password", "")
+    world.model.end(former_password)
     password = world.add("password", user, value=f"password-{world.step_number}")
-    await world.write(user.path, password=password.value, token_policies=["app"])
+    await world.write(user.path, password=password.value, **{} if former_password else {"token_policies": ["app"]})
 
 
 @operation("userpass", 3, password=select("password"), when=lambda world, password: world.model.should_work(password))
@@ -70,7 +71,7 @@ async def log_in_for_batch_token(world, credential):
     world.add("batch token", mount.parent, value=token, ends_with=frozenset(ends_with))
 
 
-@operation("userpass", 1.5, user=select("user"))
+@operation("userpass", 1.5, user=select("user"), when=lambda world, user: "review" not in world.areas)
 async def demote_user(world, user):
     """Add a policy, which ends nothing, and take the user's own away for a moment."""
     await world.write(user.path, token_policies=["app", "extra"], token_ttl="32d")
@@ -181,6 +182,7 @@ async def log_in_with_secret_id(world, secret_id):
     1.5,
     token=select("token", where=lambda item: item.works and {x.kind for x in item.ends_with} == {"role", "approle"}),
     policies=("extra", "app,extra"),
+    when=lambda world, **_: "review" not in world.areas,  # its roles have further policies
 )
 async def renew_with_changed_role(world, token, policies):
     """Renew a login's token while its role has lost a policy, or has only gained one."""
