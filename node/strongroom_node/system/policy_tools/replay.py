@@ -202,7 +202,7 @@ class _PolicyEvaluation:
                 if credentials is not None and not self._query.is_visible(key):
                     self.totals["hidden"] += total.requests
                     continue
-                effects = [(effect, each) for each, *pair in acls if (effect := self._assess_effect(*pair, key))]
+                effects = [(effect, each) for each, old, new in acls if (effect := self._assess_effect(old, new, key))]
                 if effects:
                     effect, successor = max(effects, key=lambda each: _SEVERITY[each[0]])
                     self.totals[effect.value] += total.requests

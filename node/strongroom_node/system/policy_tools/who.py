@@ -186,7 +186,7 @@ def _has_nonempty_prefix(path: str, prefix: str) -> bool:
     return bool(prefix) and path.startswith(prefix)
 
 
-def _add_total[K](totals: dict[K, Total], key: K, total: Total) -> None:
+def _add_total(totals: dict[Any, Total], key: Any, total: Total) -> None:
     totals[key] = totals[key].merge(total) if key in totals else total
 
 
@@ -253,10 +253,10 @@ class _HolderFinder:
 
     async def _decide(self, principal: Principal, credential: Credential) -> Verdict:
         # The creator of a token may omit any of a token role's policies.
-        selections = [(name,) for name in self._list_granting(credential)] if principal.is_token_role else []
+        selections = [(name,) for name in self._list_granting(credential) if principal.is_token_role]
         identity = self._components.identity.get_template_context(principal.entity.id) if principal.entity else None
         accesses = []
-        for names in selections or [credential.policies]:
+        for names in selections or (credential.policies,):
             policies = [self._policies[name] for name in dict.fromkeys(names) if name in self._policies]
             access = await _decide_access_now(self._engine, policies, self._query, identity)
             if access and (access is not Access.TEMPLATED or principal.has_unknown_entity):

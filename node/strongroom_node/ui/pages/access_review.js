@@ -25,13 +25,29 @@ const Day = (day) => (/^\d/.test(day) ? day : Muted(day ? "Unknown" : "None"));
 function createColumns() {
 	const { Principal, Policy } = createPrincipalCells();
 	const Rule = ({ path, policy, via }) =>
-		Lines(h("code", null, escapeControls(path)), [Policy(policy), via && via !== policy && ` via ${escapeControls(via)}`]);
+		Lines(h("code", null, escapeControls(path)), [
+			Policy(policy),
+			via && via !== policy && ` via ${escapeControls(via)}`,
+		]);
 	return [
-		{ title: "Identity", cell: (row) => Principal(row.identity, row), sortBy: (row) => `${RANKS[row.kind] ?? row.kind} ${row.identity}` },
+		{
+			title: "Identity",
+			cell: (row) => Principal(row.identity, row),
+			sortBy: (row) => `${RANKS[row.kind] ?? row.kind} ${row.identity}`,
+		},
 		{ title: "Rule", cell: Rule, sortBy: (row) => row.path },
-		{ title: "Access", cell: (row) => Lines(Verdict(row.access), row.capabilities.join(", ")), sortBy: (row) => row.access },
+		{
+			title: "Access",
+			cell: (row) => Lines(Verdict(row.access), row.capabilities.join(", ")),
+			sortBy: (row) => row.access,
+		},
 		{ title: "Last used", class: "kv-day", cell: (row) => Day(row.last_used), sortBy: (row) => row.last_used ?? "" },
-		{ title: "Last active", class: "kv-day", cell: (row) => Day(row.last_active), sortBy: (row) => row.last_active ?? "" },
+		{
+			title: "Last active",
+			class: "kv-day",
+			cell: (row) => Day(row.last_active),
+			sortBy: (row) => row.last_active ?? "",
+		},
 	];
 }
 
@@ -79,7 +95,11 @@ export async function openReport(path, signal) {
 			rows.length > 0 && Table({ label: "Access", columns, rows, order, limit }),
 			rows.length > limit && h("div", null, Button({ onclick: () => (limit += ROWS_STEP) }, "Show more")),
 			h("p", { class: "muted" }, `${Math.min(rows.length, limit)} of ${pluralize(report.rows.length, "row")}.`),
-			h("ul", { class: "muted" }, report.notes.map((note) => h("li", null, formatTimesIn(note)))),
+			h(
+				"ul",
+				{ class: "muted" },
+				report.notes.map((note) => h("li", null, formatTimesIn(note))),
+			),
 		];
 	}
 	return { header, view };

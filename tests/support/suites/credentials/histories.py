@@ -27,7 +27,7 @@ REVIEW_STEPS = 36
 """Fewer, because each step logs everyone in."""
 BUILDING_STEPS = 25
 """These first steps have no restores, which would spend the time on an empty cluster. The last of them is a save."""
-SHRINK_SECONDS_MAX = 15
+SHRINK_SECONDS_MAX = 100
 """Leaves time to print the history before the test's timeout."""
 THEMES = (
     "userpass",

@@ -124,7 +124,12 @@ export async function openAccess({ query, signal }, secret) {
 				total: data.totals.holders + data.totals.hidden_holders,
 				empty: "None holds a policy that allows this.",
 			}),
-			List({ title: "Policies", columns: columns.policies, rows: data.policies, empty: "Only root tokens may do this." }),
+			List({
+				title: "Policies",
+				columns: columns.policies,
+				rows: data.policies,
+				empty: "Only root tokens may do this.",
+			}),
 			data.has_usage &&
 				List({
 					title: "Callers in the last 30 days",

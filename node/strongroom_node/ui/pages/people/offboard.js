@@ -35,14 +35,25 @@ const formatCounts = (counts, nouns) =>
 export function SurvivingTokens(tokens) {
 	if (!tokens) return " Any orphan tokens that they created keep working; the access review names their creator.";
 	const describe = ({ display_name: name, policies, expire_time: time }) =>
-		h("li", null, h("code", null, name), ` with ${policies.join(", ")}, `, time ? ["expires ", Time(time)] : "never expires");
+		h(
+			"li",
+			null,
+			h("code", null, name),
+			` with ${policies.join(", ")}, `,
+			time ? ["expires ", Time(time)] : "never expires",
+		);
 	return (
 		tokens.length > 0 &&
 		h(
 			"div",
 			null,
 			`${pluralize(tokens.length, "orphan token")} that they created will keep working until you revoke ${tokens.length > 1 ? "them" : "it"} under Tokens:`,
-			h("ul", null, tokens.slice(0, SURVIVING_TOKENS_MAX).map(describe), tokens.length > SURVIVING_TOKENS_MAX && h("li", null, "and more")),
+			h(
+				"ul",
+				null,
+				tokens.slice(0, SURVIVING_TOKENS_MAX).map(describe),
+				tokens.length > SURVIVING_TOKENS_MAX && h("li", null, "and more"),
+			),
 		)
 	);
 }

@@ -80,7 +80,11 @@ export async function openPerson({ path, signal }) {
 					canOffboard("update") &&
 						can(path, "update") &&
 						Button({ kind: "danger", onclick: reportErrors(() => offboardPerson(entity)) }, "Offboard"),
-					canDelete && Button({ kind: "danger", icon: "trash", onclick: reportErrors(() => deletePerson(entity, canOffboard())) }, "Delete"),
+					canDelete &&
+						Button(
+							{ kind: "danger", icon: "trash", onclick: reportErrors(() => deletePerson(entity, canOffboard())) },
+							"Delete",
+						),
 				],
 			},
 			mfa.Warning(),
