@@ -7,6 +7,7 @@ import msgspec
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.approvals.child_tokens import ChildTokenAccess
 from strongroom_node.core.authorizer import Authorizers
+from strongroom_node.core.denied_objects import is_object_denied
 from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.core.external_groups import sync_groups_at_renewal
 from strongroom_node.core.mounts.router import Router
@@ -17,6 +18,7 @@ from strongroom_node.identity import token_creators
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.lease_index.index import build_detached_directory
 from strongroom_node.policy.store import PolicyStore
+from strongroom_node.policy.visibility import get_folder
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import BadRequest
@@ -95,9 +97,16 @@ class CoreTokenSupport:
         """Return a new token with the names of the other entities that have created it."""
         return token_creators.record_names(self._identity, draft, parent)
 
-    def name_creators(self, entry: TokenEntry) -> list[str]:
-        """Return the names of the other entities that have created a token."""
-        return token_creators.list_names(self._identity, entry)
+    def name_creators(self, request: Request, entry: TokenEntry) -> list[str]:
+        """Return the names of the other entities that have created a token, if the caller may list them."""
+
+        def is_visible(path: str) -> bool:
+            authorizer = self._authorizers.get(request)
+            return authorizer.decide(Operation.LIST, get_folder(path)).allowed and not is_object_denied(
+                authorizer, path
+            )
+
+        return list(filter(None, token_creators.list_names(self._identity, entry, is_visible=is_visible)))
 
     async def resolve_entity_alias(self, alias: str) -> tuple[str, int]:
         """Return the entity ID and generation for an alias on the token mount, creating the entity if needed.

@@ -1,5 +1,6 @@
 """The names of the people who created a token. An orphan outlives their entities, so the token records the names."""
 
+from collections.abc import Callable
 from typing import Final, cast
 
 from msgspec.structs import replace
@@ -27,16 +28,22 @@ def record_names(identity: IdentityStore, draft: TokenEntry, parent: TokenEntry)
     return replace(draft, internal={**draft.internal, _NAMES_KEY: names})
 
 
-def list_names(identity: IdentityStore, entry: TokenEntry) -> list[str]:
-    """Return the names of a token's creators, earliest first. A tenant must not learn those of its ancestors."""
+def list_names(identity: IdentityStore, entry: TokenEntry, *, is_visible: Callable[[str], bool]) -> list[str]:
+    """Return the names of a token's creators, earliest first, and "" for each that the caller may not see.
+
+    `is_visible` gets an entity's API path. A tenant never sees the entities of its ancestors.
+    """
     return [
-        _name_creator(identity, entry, entity_id) if namespace == entry.namespace else "someone in a parent namespace"
+        _name_creator(identity, entry, entity_id, is_visible) if namespace == entry.namespace else ""
         for namespace, entity_id in entry.creators
         if entity_id
     ]
 
 
-def _name_creator(identity: IdentityStore, entry: TokenEntry, entity_id: str) -> str:
+def _name_creator(identity: IdentityStore, entry: TokenEntry, entity_id: str, is_visible: Callable[[str], bool]) -> str:
+    entity = identity.get_entity(entity_id)
+    if not is_visible(f"identity/entity/name/{entity_id if entity is None else entity.name}"):
+        return ""
     return _find_name(identity, entity_id) or f"{_get_recorded_names(entry).get(entity_id, entity_id)} (deleted)"
 
 

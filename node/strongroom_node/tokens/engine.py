@@ -96,25 +96,25 @@ async def lookup_token(engine: TokenEngine, request: Request) -> Response:
     entry = request.auth if token == request.token and request.auth is not None else engine.store.lookup(token)
     if entry is None:
         raise PermissionDenied("bad token")
-    return _build_lookup_response(engine, entry, token)
+    return _build_lookup_response(engine, request, entry, token)
 
 
 async def lookup_self(engine: TokenEngine, request: Request) -> Response:
     """Return the properties of the calling token."""
     if request.auth is None:
         raise PermissionDenied
-    return _build_lookup_response(engine, request.auth, request.token)
+    return _build_lookup_response(engine, request, request.auth, request.token)
 
 
 async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
     """Return the properties of the token with this accessor, without the token ID."""
-    return _build_lookup_response(engine, _lookup_by_accessor(engine, request), "")
+    return _build_lookup_response(engine, request, _lookup_by_accessor(engine, request), "")
 
 
-def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
+def _build_lookup_response(engine: TokenEngine, request: Request, entry: TokenEntry, token: str) -> Response:
     identity_policies = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
     data = responses.describe_token(entry, token, identity_policies, engine.store.now())
-    if creators := engine.support.name_creators(entry):
+    if entry.creators and (creators := engine.support.name_creators(request, entry)):
         data["created_by"] = creators
     if entry.namespace:
         data["namespace_path"] = engine.store.namespace.path

@@ -30,8 +30,8 @@ class TokenSupport(Protocol):
     def record_creator_names(self, draft: TokenEntry, parent: TokenEntry) -> TokenEntry:
         """Return a new token with the names of the other entities that have created it."""
 
-    def name_creators(self, entry: TokenEntry) -> list[str]:
-        """Return the names of the other entities that have created a token."""
+    def name_creators(self, request: Request, entry: TokenEntry) -> list[str]:
+        """Return the names of the other entities that have created a token, if the caller may list them."""
 
     async def resolve_entity_alias(self, alias: str) -> tuple[str, int]:
         """Return the ID and generation of the entity with this alias on the token mount, creating it if needed."""

@@ -88,7 +88,7 @@ TOKEN_DETAILS: Final[dict[str, Field]] = {
     "meta": Map("Metadata of the token."),
     "bound_cidrs": StringList("CIDR blocks from which the token may be used."),
     "entity_id": Text("ID of the token's entity."),
-    "created_by": StringList("Names of the other entities through whose tokens it was created, earliest first."),
+    "created_by": StringList("The other entities through whose tokens it was created, if you may list them."),
     "accessor": Text("Accessor of the token."),
     "id": Text("The token itself; empty if it was looked up by its accessor.", secret=True),
 }

@@ -93,14 +93,12 @@ def _list_steps(plan: Body) -> list[str]:
             f"any {noun}s" if counts[kind] is None else format_count(counts[kind], noun) for kind, noun in nouns.items()
         )
 
+    names = ", ".join(token["display_name"] for token in plan.get("surviving_tokens", ()))
     return [
         f"Disable the entity {plan['display_name']} ({plan['entity_id']})",
         f"Revoke {list_counts(_REVOKED_KINDS)}, and their own batch tokens; enabling the entity does not restore them",
         f"Withdraw {list_counts(_WITHDRAWN_KINDS)}",
-        *(
-            f"Keep the orphan token {token['display_name']} that they created, with the lease {token['lease_id']}"
-            for token in plan.get("surviving_tokens") or ()
-        ),
+        "Keep any orphan tokens that they created" + (names and f": {names}"),
     ]
 
 

@@ -73,7 +73,7 @@ PATHS: Final = allow_in_namespaces(
             ),
             "surviving_tokens": AnyValue(
                 "The orphan tokens that the person created, which are not revoked, with display_name, policies, path, "
-                "lease_id and expire_time. Null if the token may not see them."
+                "lease_id and expire_time. Those that the token may not see are omitted."
             ),
             "surviving_credentials": AnyValue(
                 "Credentials that the person created, with kind, path, last_time, lease_id and expire_time."

@@ -40,7 +40,7 @@ async def read_plan(engine: SystemEngine, request: Request) -> Response:
         "state": _get_state(components, entity),
         "is_self": _is_self(components, request, entity),
         "holdings": plan.describe_counts(),
-        "surviving_tokens": plan.surviving_tokens[:RESULTS_MAX] if "child_tokens" in plan.counts else None,
+        "surviving_tokens": plan.surviving_tokens[:RESULTS_MAX],
     }
     if request.get("report"):
         data |= await Report(engine, request, home, person).build(plan)

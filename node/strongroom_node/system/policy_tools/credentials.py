@@ -5,7 +5,7 @@ See docs/design/access.md#the-access-review.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -26,11 +26,11 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_node.system.policy_tools.holders import PolicyHolder, iter_auth_holders, iter_records
+from strongroom_node.tokens.creation import require_parent
 from strongroom_node.tokens.keys import TOKEN_ID_PREFIX
 from strongroom_node.tokens.login import LoginContext, draft_login_token
 from strongroom_node.tokens.policies import DEFAULT_POLICY, NON_ASSIGNABLE_POLICIES, ROOT_POLICY
 from strongroom_node.tokens.record import SHADOW, decode_entry
-from strongroom_node.usage.totals import Caller
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -81,18 +81,12 @@ class Credential(NamedTuple):
         """Describe the login or token for a report."""
         return f"token of {self.mount_path}" if self.is_live else self.record_path or self.mount_path
 
-    def predict_policies(self, caller: Caller) -> tuple[str, ...] | None:
-        """Return the token policies of a recorded caller, if this is its token or its next login."""
-        policies = self.entry.policies
-        if self.mount_path != caller.auth_mount:
-            return None
-        if self.is_live:
-            return policies if set(policies) == set(caller.policies) else None
-        if self.caveat is Caveat.POSSIBLE:
-            return caller.policies
-        if caller.role and not self.record_path.lower().endswith(f"/{caller.role.lower()}"):
-            return None
-        return tuple(sorted({*policies, *self.unknown_policies.intersection(caller.policies)}))
+    @property
+    def may_create_tokens(self) -> bool:
+        """Return whether the kind of token can have children, if its policies allow that."""
+        with suppress(BadRequest):
+            return bool(require_parent(self.entry))
+        return False
 
     def find_caveat(self, *, may_be_restricted: bool) -> Caveat | None:
         """Return the caveat of this credential's access, given whether one of the unknown policies may restrict it."""
@@ -119,16 +113,17 @@ class CredentialIndex:
     mapped_policies: defaultdict[str, frozenset[str]] = field(default_factory=lambda: defaultdict(frozenset))
     """The policies of all group mappings, by mount path."""
     tokens: defaultdict[str, list[TokenEntry]] = field(default_factory=lambda: defaultdict(list))
-    """By the ID of their entity or "", and sorted by key. One token stands for all that are like it."""
+    """By the ID of their entity. One token stands for all that are like it, even if it ends during a report."""
+    loose_tokens: list[tuple[str, TokenEntry | None]] = field(default_factory=list)
+    """The sorted keys of the tokens without an entity, each with its entry if that stands for others too."""
 
     def __len__(self) -> int:
         """Return the size, in entries of the table that `ScanScheduler` caches."""
-        return len(self.records) + _TOKEN_WEIGHT * sum(map(len, self.tokens.values()))
+        return len(self.records) + len(self.loose_tokens) + _TOKEN_WEIGHT * sum(map(len, self.tokens.values()))
 
-    async def load(self, engine: SystemEngine, request: Request) -> None:
-        """Scan the auth methods and the tokens."""
-        components = engine.components
-        names = frozenset(await components.policies.list_names()) - {ROOT_POLICY}
+    async def load_records(self, engine: SystemEngine, request: Request) -> None:
+        """Scan the auth methods."""
+        names = frozenset(await engine.components.policies.list_names()) - {ROOT_POLICY}
         mapped_policies = defaultdict[str, set[str]](set)
         async for record in iter_auth_holders(engine, request, names):
             self.records.append(record)
@@ -137,41 +132,40 @@ class CredentialIndex:
             else:
                 self.roles[record.mount_path][record.name.lower()] = record
         self.mapped_policies.update((path, frozenset(names)) for path, names in mapped_policies.items())
+
+    async def load_tokens(self, components: Components, loose_policies: frozenset[str] | None = None) -> None:
+        """Scan the tokens. With `loose_policies`, a token without an entity needs one of them."""
         signatures = set()
         async for packed in iter_records(components.scope.view(TOKEN_ID_PREFIX)):
             entry = decode_entry(packed)
+            if not entry.entity_id and loose_policies is not None and loose_policies.isdisjoint(entry.policies):
+                continue
+            if not (entry.entity_id or entry.role) and entry.path.startswith(_TOKEN_MOUNT_PATH):
+                self.loose_tokens.append((entry.key, None))  # an auditor must see each directly created token
+                continue
             signature = _build_signature(entry)
-            if (
-                signature not in signatures
-                and components.tokens.lookup_key(entry.key)
-                and accept_token(components, entry)
+            if signature in signatures or not (
+                components.tokens.lookup_key(entry.key) and accept_token(components, entry)
             ):
-                signatures.add(signature)
-                entity = components.identity.get_entity(entry.entity_id) if entry.entity_id else None
-                self.tokens["" if entity is None else entity.id].append(entry)
+                continue
+            signatures.add(signature)
+            if entity := components.identity.get_entity(entry.entity_id):
+                self.tokens[entity.id].append(entry)
+            else:
+                self.loose_tokens.append((entry.key, entry))
 
-    def list_credentials(
-        self, components: Components, entity: Entity, callers: Sequence[Caller] = ()
-    ) -> list[Credential]:
-        """Return an entity's logins, and then its live tokens.
-
-        Earlier logins are the only evidence of the roles that accept an entity. Its tokens and `callers` supply them.
-        """
+    def list_credentials(self, components: Components, entity: Entity) -> list[Credential]:
+        """Return an entity's logins, and then its live tokens."""
         tokens = [token for entry in self.tokens.get(entity.id, ()) if (token := accept_token(components, entry))]
-        callers = [*callers, *(_describe_caller(components, token.entry) for token in tokens)]
         logins: list[Credential] = []
         for alias in entity.aliases:
-            if route := _find_login_route(
-                components, components.mounts.get_by_accessor(alias.mount_accessor), alias.name
-            ):
-                metadata = alias.metadata or {}
-                if route.type.preview_logins is not None:
-                    logins += self._iter_own_logins(components, route, entity, alias.name, metadata)
-                else:
-                    roles = [caller.role for caller in callers if caller.auth_mount == route.mount.path]
-                    logins += self._iter_role_logins(
-                        components, route.mount, entity, [metadata.get("role", ""), *roles]
-                    )
+            route = _find_login_route(components, components.mounts.get_by_accessor(alias.mount_accessor), alias.name)
+            metadata = alias.metadata or {}
+            if route is not None and route.type.preview_logins is not None:
+                logins += self._iter_own_logins(components, route, entity, alias.name, metadata)
+            elif route is not None:
+                roles = [_get_role(token.entry) for token in tokens if token.mount_path == route.mount.path]
+                logins += self._iter_role_logins(components, route.mount, entity, [metadata.get("role", ""), *roles])
         return logins + tokens
 
     def list_first_logins(self, components: Components, user: PolicyHolder) -> list[Credential]:
@@ -191,16 +185,16 @@ class CredentialIndex:
     def _iter_role_logins(
         self, components: Components, mount: Mount, entity: Entity, role_names: list[str]
     ) -> Iterator[Credential]:
-        """Yield the logins with the roles that an entity has used. Without one, any role may or may not accept it."""
+        """Yield the logins with the roles that an entity has used, and one for all other roles, which may accept it."""
         roles = self.roles.get(mount.path, {})
         used_roles = [roles[name] for name in dict.fromkeys(map(str.lower, role_names)) if name in roles]
         used_roles = [role for role in used_roles if not role.is_token_role]  # that needs another caller's token
         for role in used_roles:
             params = TokenParams(policies=role.policy_names, no_default_policy=True)  # they include it, if it applies
             if login := _draft_login(components, mount, entity, role.path, params):
-                yield login
-        may_log_in = not used_roles and (roles or mount.is_external)
-        if may_log_in and (login := _draft_login(components, mount, entity, "", TokenParams())):
+                yield login if role.accepts_any_user else login._replace(caveat=login.caveat or Caveat.POSSIBLE)
+        has_other_roles = len(roles) > len(used_roles) or mount.is_external
+        if has_other_roles and (login := _draft_login(components, mount, entity, "", TokenParams())):
             yield login._replace(caveat=login.caveat or Caveat.POSSIBLE)
 
 
@@ -233,7 +227,9 @@ def accept_token(components: Components, entry: TokenEntry) -> Credential | None
     identity_policies = components.authorizers.validate_token(entry, None)
     if not isinstance(identity_policies, tuple):
         return None
-    return Credential(entry, identity_policies, _describe_caller(components, entry).auth_mount)
+    return Credential(
+        entry, identity_policies, derive_owner(get_token_origin(entry), components.mounts.all()).auth_mount
+    )
 
 
 def build_unusable_credential(components: Components, entity: Entity) -> Credential:
@@ -263,15 +259,12 @@ def _draft_login(
     return Credential(entry, identity_policies, mount.path, record_path, None if is_accepted else Caveat.DISABLED)
 
 
-def _describe_caller(components: Components, entry: TokenEntry) -> Caller:
-    owner = derive_owner(get_token_origin(entry), components.mounts.all())
-    return Caller(
-        owner.entity_id, owner.auth_mount, owner.role or str(entry.internal.get("role", "")), "", entry.policies
-    )
+def _get_role(entry: TokenEntry) -> str:
+    _, _, role, _ = get_token_origin(entry)
+    return role or str(entry.internal.get("role", ""))
 
 
-def _build_signature(entry: TokenEntry) -> Collection[object]:
-    """Return what tokens with the same access and origin share. A token that was created directly is unique."""
-    if not (entry.entity_id or entry.role) and entry.path.startswith(_TOKEN_MOUNT_PATH):
-        return entry.key
-    return (*get_token_origin(entry), entry.internal.get("role"), entry.policies, entry.creators)
+def _build_signature(entry: TokenEntry) -> tuple[object, ...]:
+    """Return what the tokens with the same access and the same rows share."""
+    name = "" if entry.entity_id else entry.display_name
+    return entry.entity_id, entry.path, _get_role(entry), name, entry.policies, entry.creators, bool(entry.num_uses)

@@ -26,7 +26,7 @@ _POLICY_FIELDS: Final = ("token_policies", "policies", "unregistered_user_polici
 """The fields in which the roles, users and mappings of auth methods name policies."""
 
 _ROLE_FIELDS: Final = frozenset(
-    {*_POLICY_FIELDS, "token_no_default_policy", "orphan"}
+    {*_POLICY_FIELDS, "token_no_default_policy", "orphan", "bound_claims", "bound_subject"}
     | {f"{kind}_policies{suffix}" for kind in ("allowed", "disallowed") for suffix in ("", "_glob")}
 )
 
@@ -42,6 +42,8 @@ class PolicyHolder(NamedTuple):
     mount_path: str = ""
     is_orphan: bool = False
     """Whether a token role creates orphans, which do not inherit their creator's entity."""
+    accepts_any_user: bool = False
+    """Whether a JWT role accepts every user of its provider. All other roles have bindings that we cannot check."""
 
     @property
     def is_user(self) -> bool:
@@ -105,7 +107,15 @@ async def iter_auth_holders(
     """Yield the roles, users and mappings of auth methods. A token role has the `granting_policies` that it allows."""
     async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
         names = await _list_role_policies(values, granting_policies, with_globs=with_globs)
-        yield PolicyHolder("auth", path, names, name, mount_path=mount.path, is_orphan=bool(values.get("orphan")))
+        yield PolicyHolder(
+            "auth",
+            path,
+            names,
+            name,
+            mount_path=mount.path,
+            is_orphan=bool(values.get("orphan")),
+            accepts_any_user="bound_claims" in values and not (values["bound_claims"] or values.get("bound_subject")),
+        )
 
 
 async def _list_role_policies(
@@ -131,6 +141,13 @@ async def _list_role_policies(
     if "token_policies" in values and not values.get("token_no_default_policy"):
         names.append(DEFAULT_POLICY)
     return tuple(names)
+
+
+async def iter_external_groups(identity: IdentityStore) -> AsyncGenerator[PolicyHolder]:
+    """Yield the groups that a provider's user joins by logging in."""
+    async for record in iter_records(identity.view.sub_view(keys.GROUP)):
+        if (group := decode_group(record)).alias is not None:
+            yield _describe_group(identity, group)
 
 
 async def iter_guest_groups(identity: IdentityStore) -> AsyncGenerator[PolicyHolder]:

@@ -9,7 +9,7 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Collection, Mapping
 from dataclasses import dataclass, field
-from operator import attrgetter, itemgetter
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.core.authorizer import Authorizer
@@ -32,7 +32,12 @@ from strongroom_node.system.policy_tools.credentials import (
     find_auth_route,
     preview_logins,
 )
-from strongroom_node.system.policy_tools.holders import PolicyHolder, iter_guest_groups, iter_records
+from strongroom_node.system.policy_tools.holders import (
+    PolicyHolder,
+    iter_external_groups,
+    iter_guest_groups,
+    iter_records,
+)
 from strongroom_node.system.usage.path_filter import PathFilter
 from strongroom_node.usage.last_activity import Actor
 
@@ -40,13 +45,11 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 _TOKEN_LIST_PATH: Final = "auth/token/accessors/"
-_DELETED_ENTITY: Final = Entity(id="", name="deleted")
-"""A caller may see the name of a deleted entity if it may list the entities."""
 
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """An `entity`, a `user` without one, a `role`, a `group` with members from an ancestor, or a `token`."""
+    """An `entity`, a `user` without one, a `role`, a `group` whose members are not all known, or a `token`."""
 
     kind: str
     name: str
@@ -82,16 +85,18 @@ class PrincipalIndex:
     records: list[tuple[str, PolicyHolder]] = field(default_factory=list)
     """The records that are no entity's login, sorted by the hash of their path, which always fits in a cursor."""
 
-    async def load(self, engine: SystemEngine, request: Request) -> None:
-        """Scan the auth methods, the tokens and the aliases."""
+    async def load(self, engine: SystemEngine, request: Request, loose_policies: frozenset[str] | None = None) -> None:
+        """Scan the roles, tokens, aliases and groups. `loose_policies` selects tokens without an entity."""
         components = engine.components
-        await self.credentials.load(engine, request)
+        await self.credentials.load_records(engine, request)
+        await self.credentials.load_tokens(components, loose_policies)
         records = {record.path: record async for record in iter_time_sliced(self.credentials.records)}
         async for packed in iter_records(components.identity.view.sub_view(keys.ENTITY)):
             for alias in decode_entity(packed).aliases:
                 if route := find_auth_route(components, components.mounts.get_by_accessor(alias.mount_accessor)):
                     for preview in preview_logins(route, alias.name, alias.metadata or {}):
                         records.pop(route.mount.path + preview.record_path, None)
+        records |= {group.path: group async for group in iter_external_groups(components.identity)}
         if components.namespace.path:  # a tenant must not learn the names of its ancestors' identities
             records |= {group.path: group async for group in iter_guest_groups(components.identity)}
         async for path, record in iter_time_sliced(records.items()):
@@ -111,10 +116,10 @@ class PrincipalIndex:
             start = bisect_right(self.records, after.name if after.mount == "role" else "", key=itemgetter(0))
             async for key, record in iter_time_sliced(self.records[start:]):
                 yield ScanPosition("role", key), self._describe_record(components, record)
-        tokens = self.credentials.tokens.get("", [])
-        start = bisect_right(tokens, after.name if after.mount == "token" else "", key=attrgetter("key"))
-        async for entry in iter_time_sliced(tokens[start:]):
-            yield ScanPosition("token", entry.key), _describe_token(components, entry)
+        tokens = self.credentials.loose_tokens
+        start = bisect_right(tokens, after.name if after.mount == "token" else "", key=itemgetter(0))
+        async for key, entry in iter_time_sliced(tokens[start:]):
+            yield ScanPosition("token", key), _describe_token(components, entry or components.tokens.lookup_key(key))
 
     def _describe_entity(self, components: Components, entity_id: str) -> Principal | None:
         entity = components.identity.get_entity_ignoring_merges(entity_id)
@@ -145,7 +150,9 @@ class PrincipalIndex:
         if record.is_user:
             logins = self.credentials.list_first_logins(components, record)
             return Principal("user", record.name, record.path, logins, actors)
-        credential = Credential(TokenEntry(key="", policies=record.policy_names))
+        config = self.credentials.roles.get(record.mount_path, {}).get("") if record.is_group_mapping else None
+        policies = (*record.policy_names, *(config.policy_names if config else ()))
+        credential = Credential(TokenEntry(key="", policies=policies))
         kind = "group" if record.kind == "group" else "role"
         return Principal(kind, record.path, record.path, [credential], actors, is_token_role=record.is_token_role)
 
@@ -157,10 +164,11 @@ def _list_actors(components: Components, record: PolicyHolder) -> tuple[Actor, .
     return (Actor(mount.accessor, record.name.lower()),)
 
 
-def _describe_token(components: Components, entry: TokenEntry) -> Principal | None:
-    token = accept_token(components, entry)
+def _describe_token(components: Components, entry: TokenEntry | None) -> Principal | None:
+    if entry is None or (token := accept_token(components, entry)) is None:
+        return None
     owner = derive_owner(get_token_origin(entry), components.mounts.all())
-    return None if token is None else Principal("token", entry.display_name, "", [token], (owner,))
+    return Principal("token", entry.display_name, "", [token], (owner,))
 
 
 def _get_entity_path(entity: Entity) -> str:
@@ -196,8 +204,6 @@ class PrincipalFilter:
         return (self._is_listable[folder] and not self._authorizer.has_denials) or self._paths.is_visible(path)
 
     def format_creators(self, credential: Credential) -> str:
-        """Name the people who created a token, if the caller may see them all."""
-        names = token_creators.list_names(self._identity, credential.entry)
-        entities = (self._identity.get_entity(entity_id) for _, entity_id in credential.entry.creators)
-        paths = (_get_entity_path(entity or _DELETED_ENTITY) for entity in entities)
-        return ", ".join(names) if not names or all(map(self._paths.is_visible, paths)) else "hidden"
+        """Name the people who created a token, as far as the caller may see them."""
+        names = token_creators.list_names(self._identity, credential.entry, is_visible=self._is_path_visible)
+        return ", ".join(name or "hidden" for name in names)

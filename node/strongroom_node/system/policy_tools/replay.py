@@ -38,7 +38,6 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
 from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_if_large
-from strongroom_node.system.policy_tools.credentials import CredentialIndex
 from strongroom_node.system.policy_tools.explain import (
     BODY_BYTES_MAX,
     PATH_CHARACTERS_MAX,
@@ -48,6 +47,7 @@ from strongroom_node.system.policy_tools.explain import (
     parse_proposed_policies,
 )
 from strongroom_node.system.policy_tools.holders import is_policy_attached
+from strongroom_node.system.policy_tools.successors import SuccessorFinder
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
     UsageQuery,
@@ -150,20 +150,6 @@ def _is_entity_rejected(engine: SystemEngine, caller: Caller) -> bool:
     return bool(caller.entity_id) and not engine.components.identity.is_active(caller.entity_id)
 
 
-def _list_successors(engine: SystemEngine, caller: Caller, credentials: CredentialIndex | None) -> list[Caller]:
-    """Return a recorded caller with each list of policies that its live tokens and its next login have."""
-    if _is_entity_rejected(engine, caller):
-        return []
-    entity = engine.components.identity.get_entity(caller.entity_id) if caller.entity_id else None
-    if entity is None or credentials is None:
-        return [caller]
-    current = credentials.list_credentials(engine.components, entity, [caller])
-    if caller.auth_mount == "auth/token/":  # whoever has created a child token can create another like it
-        return [caller] if current else []
-    policy_lists = dict.fromkeys(each.predict_policies(caller) for each in current)
-    return [msgspec.structs.replace(caller, policies=policies) for policies in policy_lists if policies is not None]
-
-
 def _route_counter(engine: SystemEngine, key: CounterKey) -> RoutedQuery:
     path = key.path if key.kind is PathKind.EXACT else key.path + _PLACEHOLDER_SUFFIX
     return route_query(find_route(engine.components.router, path), Query((_OPERATIONS[key.operation],), path))
@@ -185,21 +171,23 @@ class _PolicyEvaluation:
         self._is_prefix_undecidable: dict[str, bool] = {}
         self._before, self._after = _PolicyCompiler(query.engine, {}), _PolicyCompiler(query.engine, proposed)
 
-    async def run(self, counters: Mapping[CounterKey, Total], credentials: CredentialIndex | None) -> None:
-        """Evaluate the counters of the callers who have a proposed policy. Supplied requests have no `credentials`."""
+    async def run(self, counters: Mapping[CounterKey, Total], successors: SuccessorFinder | None) -> None:
+        """Evaluate the counters of the callers who have a proposed policy. Supplied requests have no `successors`."""
         by_caller: dict[Caller, list[Counter]] = {}
         async for counter in iter_cooperatively(self._engine, counters.items()):
             by_caller.setdefault(counter[0].caller, []).append(counter)
         async for caller in iter_cooperatively(self._engine, by_caller):
+            if _is_entity_rejected(self._engine, caller):
+                continue
             acls = [
                 (successor, (await self._before.compile(successor)).acl, (await self._after.compile(successor)).acl)
-                for successor in _list_successors(self._engine, caller, credentials)
+                for successor in ([caller] if successors is None else await successors.find(caller))
                 if not self._proposed.keys().isdisjoint(_list_policy_names(self._engine, successor))
             ]
             self.totals["callers"] += bool(acls)
             async for key, total in iter_cooperatively(self._engine, by_caller[caller] if acls else ()):
                 self.totals["requests"] += total.requests
-                if credentials is not None and not self._query.is_visible(key):
+                if successors is not None and not self._query.is_visible(key):
                     self.totals["hidden"] += total.requests
                     continue
                 effects = [(effect, each) for each, old, new in acls if (effect := self._assess_effect(old, new, key))]
@@ -279,10 +267,7 @@ async def try_policies(engine: SystemEngine, request: Request) -> Response:
     evaluation = _PolicyEvaluation(
         query, proposed, await run_in_thread_if_large(engine, before + after, list_changed_patterns, before, after)
     )
-    credentials = None if has_supplied_requests else CredentialIndex()
-    if credentials is not None and any(key.caller.entity_id for key in counters):
-        await credentials.load(engine, request)
-    await evaluation.run(counters, credentials)
+    await evaluation.run(counters, None if has_supplied_requests else SuccessorFinder(engine, request))
     changes = []
     for change in evaluation.rank_changes(limit):
         await engine.scans.yield_to_others()

@@ -233,7 +233,7 @@ class _HolderFinder:
         if not self._granting_policies:
             return holders
         index = PrincipalIndex()
-        await index.load(self._engine, request)
+        await index.load(self._engine, request, self._granting_policies)
         async for _, principal in index.iter_principals(self._components, ScanPosition()):
             credentials = [each for each in principal.credentials if self._list_granting(each)] if principal else []
             if principal is None or not credentials:
@@ -259,6 +259,9 @@ class _HolderFinder:
         for names in selections or (credential.policies,):
             policies = [self._policies[name] for name in dict.fromkeys(names) if name in self._policies]
             access = await _decide_access_now(self._engine, policies, self._query, identity)
+            rules = (rule for policy in policies for rule in policy.rules if principal.has_unknown_entity)
+            if access and any(rule.is_templated and rule.is_restriction for rule in rules):
+                access = Access.TEMPLATED
             if access and (access is not Access.TEMPLATED or principal.has_unknown_entity):
                 accesses.append(access)
         access = min(accesses, key=VERDICTS_WIDEST_FIRST.index, default=None)
@@ -284,7 +287,7 @@ class _HolderFinder:
         return {
             "kind": principal.kind,
             "name": principal.name,
-            "path": principal.path,
+            "path": principal.path or credential.mount_path,
             "entity_id": principal.entity.id if principal.entity else "",
             "policies": policies,
             "via": sorted(group for group in groups if self._paths.is_visible(f"identity/group/name/{group}")),

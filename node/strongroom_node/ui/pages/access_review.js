@@ -90,6 +90,7 @@ export async function openReport(path, signal) {
 	function view() {
 		const rows = filter ? report.rows.filter(matches) : report.rows;
 		return [
+			report.notes[0]?.startsWith("No mount") && Notice("warning", report.notes[0]),
 			report.gaps.map((gap) => Notice("warning", `This report is incomplete. ${gap}`)),
 			h("div", { class: "inline" }, Field({ id: "filter", label: "Filter", type: "search", value: filter, oninput })),
 			rows.length > 0 && Table({ label: "Access", columns, rows, order, limit }),
@@ -107,13 +108,16 @@ export async function openReport(path, signal) {
 
 /** The review of any folder, for an auditor who may not open its mount. */
 export default async function openAccessReview({ query, signal }) {
-	const report = query.path ? await openReport(query.path, signal) : null;
-	let folder = query.path ?? "";
-	function onsubmit(event) {
-		event.preventDefault();
-		const path = folder.trim().replace(/\*$/, "");
-		navigate(REVIEW_PATH, { path: path.endsWith("/") ? path : `${path}/` });
+	let report = null;
+	let error = "";
+	try {
+		if (query.path) report = await openReport(query.path, signal);
+	} catch (failure) {
+		if (failure.status !== 400) throw failure;
+		error = failure.message;
 	}
+	let folder = query.path ?? "";
+	const onsubmit = () => navigate(REVIEW_PATH, { path: folder.trim() || "/" });
 	const oninput = (event) => (folder = event.target.value);
 	return () =>
 		Page(
@@ -121,7 +125,7 @@ export default async function openAccessReview({ query, signal }) {
 			h(
 				"form",
 				{ class: "inline", onsubmit },
-				Field({ id: "folder", label: "Folder", value: folder, placeholder: "secret/prod/", oninput }),
+				Field({ id: "folder", label: "Folder", value: folder, placeholder: "secret/prod/", error, oninput }),
 				Button({ kind: "primary", type: "submit" }, "Review"),
 			),
 			report?.view() ?? Muted("Lists everyone who has access below a folder. Leave it empty for the whole namespace."),

@@ -1,6 +1,10 @@
 """The policy tools evaluate a login together with its entity, and each live token."""
 
+import time
+
 import pytest
+from joserfc import jwt
+from support.fakes.kubernetes import public_pem, signing_key
 from support.harness.namespaces import create_namespaces
 from support.harness.usage import FOLDER, create_person, fetch_review, log_in, rule, select_columns, send
 
@@ -160,10 +164,11 @@ async def test_creator_is_hidden_from_a_tenant_and_from_a_caller_that_may_not_li
     await node.policy("admin", rule("a/auth/token/create", "update", "sudo"))
     login = await log_in_user(node, "pay", "mint", "admin")
     tenant = (await node.request("update", "a/auth/token/create", login.client_token, policies=["default"])).auth
-    lookup = await node.request("read", "a/auth/token/lookup-self", tenant.client_token)
-    assert lookup.data["created_by"] == ["someone in a parent namespace"]
+    lookup = await node.request("update", "a/auth/token/lookup-accessor", accessor=tenant.accessor)
+    assert "created_by" not in lookup.data
 
-    await node.request("update", "auth/token/create-orphan", login.client_token, display_name="job")
+    orphan = (await node.request("update", "auth/token/create-orphan", login.client_token, display_name="job")).auth
+    assert "created_by" not in (await node.request("read", "auth/token/lookup-self", orphan.client_token)).data
     rules = rule("sys/policies/*", "read", "update", "list", "sudo") + rule("auth/token/accessors/", "list", "sudo")
     await node.policy("auditor", rules)
     report = await fetch_review(node, token=await node.token("auditor"))
@@ -198,3 +203,83 @@ async def test_policy_preview_evaluates_both_the_live_token_and_the_next_login(n
     assert await try_removal(node) == ["denied"]
     await node.request("update", "auth/token/revoke", "root", {"token": token})
     assert await try_removal(node) == []
+
+
+@pytest.mark.parametrize("change", ["move", "role ID"])
+async def test_policy_preview_keeps_a_caller_whose_mount_or_role_id_has_changed(node, change):
+    token = await log_in(node, "web", "pay")
+    await send(node, "read", SECRET, token)
+    await node.request("update", "auth/token/revoke", "root", {"token": token})
+    if change == "move":
+        await node.request("update", "sys/remount", "root", {"from": "auth/approle", "to": "auth/apps"})
+    else:
+        await node.request("update", "auth/approle/role/web/role-id", role_id="another")
+    assert await try_removal(node) == ["denied"]
+
+
+async def write_jwt_role(node, name, *policies, **fields):
+    if "auth/jwt/" not in node.core.components.mounts.all():
+        await node.request("update", "sys/auth/jwt", type="jwt")
+        await node.request("update", "auth/jwt/config", jwt_validation_pubkeys=[public_pem("issuer")])
+    role = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": ["test"], "token_policies": list(policies)}
+    await node.request("update", f"auth/jwt/role/{name}", **role, **fields)
+
+
+async def log_in_and_out(node, role):
+    claims = {"sub": "ann", "aud": "test", "iat": int(node.time), "exp": int(time.time()) + 600}
+    signed = jwt.encode({"alg": "RS256"}, claims, signing_key("issuer"))
+    auth = (await node.request("update", "auth/jwt/login", "", role=role, jwt=signed)).auth
+    await node.request("update", "auth/token/revoke-self", auth.client_token)
+    return auth.entity_id
+
+
+@pytest.mark.parametrize("binding", [{"bound_claims": {"sub": "bob"}}, {"bound_subject": "bob"}])
+async def test_last_role_is_only_possible_if_it_may_no_longer_accept_the_person(node, binding):
+    await write_jwt_role(node, "prod", "pay")
+    await log_in_and_out(node, "prod")
+    assert await list_verdicts(node, "ann") == [("allowed", "auth/jwt/role/prod")]
+    await write_jwt_role(node, "prod", "pay", **binding)
+    assert await list_verdicts(node, "ann") == [("possible", "auth/jwt/role/prod")]
+
+
+async def test_deny_of_the_last_role_hides_a_person_only_if_there_is_no_other_role(node):
+    await write_jwt_role(node, "safe", "block")
+    await node.request("update", f"identity/entity/id/{await log_in_and_out(node, 'safe')}", policies=["pay"])
+    assert await list_verdicts(node, "ann") == []
+    await write_jwt_role(node, "plain")
+    assert await list_verdicts(node, "ann") == [("possible", "auth/jwt/")]
+
+
+async def test_external_group_is_listed_before_a_member_logs_in(node):
+    await write_jwt_role(node, "sso")
+    group_id = (await node.request("update", "identity/group", name="ops", type="external")).data["id"]
+    await node.request("update", "identity/group", name="payers", policies=["pay"], member_group_ids=[group_id])
+    assert await list_verdicts(node, "identity/group/name/ops") == []
+    accessor = node.core.components.mounts.get("auth/jwt/").accessor
+    await node.request("update", "identity/group-alias", name="ops", mount_accessor=accessor, canonical_id=group_id)
+    assert await list_verdicts(node, "identity/group/name/ops") == [("allowed", "")]
+
+
+async def test_group_mapping_is_restricted_by_the_policies_of_its_mount(node):
+    await create_person(node, "ann")
+    await node.request("update", "auth/ldap/groups/ops", policies=["pay"])
+    assert await list_verdicts(node, "auth/ldap/groups/ops") == [("allowed", "")]
+    await node.request("update", "auth/ldap/config", url="ldap://127.0.0.1:1", token_policies=["block"])
+    assert await list_verdicts(node, "auth/ldap/groups/ops") == []
+
+
+@pytest.mark.parametrize("fields", [{"token_type": "batch"}, {"token_num_uses": 5}])
+async def test_login_that_cannot_create_tokens_gets_no_rows_of_a_token_role(node, fields):
+    await node.request("update", "auth/token/roles/web", allowed_policies=["pay"])
+    await node.request("update", "sys/auth/userpass", type="userpass")
+    for extra, count in (({}, 1), (fields, 0)):
+        await node.request("update", "auth/userpass/users/ann", password="p", token_policies=["mint"], **extra)
+        assert len(select_columns(await fetch_review(node), "via", kind="user")) == count
+
+
+async def test_templated_deny_may_apply_to_a_user_without_an_entity(node):
+    await node.policy("not-own", rule(FOLDER + "{{identity.entity.name}}", "deny"))
+    await node.request("update", "sys/auth/userpass", type="userpass")
+    await node.request("update", "auth/userpass/users/ann", password="p", token_policies=["pay", "not-own"])
+    (holder,) = (await node.request("update", "sys/who", path=SECRET)).data["holders"]
+    assert holder["access"] == "templated"

@@ -184,7 +184,9 @@ class AccessReview:
             verdict = row["access"] if row["access"] in VERDICTS else "denied"
             has_group_row |= name.startswith("auth/ldap/groups/")
             if not (
-                name in {"root", "token"} or (row["kind"] != "entity" and path.startswith(("auth/ldap/", "auth/jwt/")))
+                name in {"root", "token"}
+                or row["kind"] == "group"
+                or (row["kind"] != "entity" and path.startswith(("auth/ldap/", "auth/jwt/")))
             ):
                 listed[key] = _select_widest((listed[key], verdict))
             self.world.model.cases[f"{tool} lists someone as {row['access']}"] += 1
@@ -202,13 +204,14 @@ class AccessReview:
                 )
 
     async def _is_undecidable(self, entity_id: str) -> bool:
-        """Return whether an entity logs in with LDAP, and one of the mount's groups restricts the access."""
+        """Return whether an entity could select another JWT role, or logs in with LDAP where a group restricts access."""
         aliases = (await self.world.read(f"identity/entity/id/{entity_id}"))["aliases"]
         policies = set()
         for group in ("dev", "ops"):
             with suppress(NotFound):
                 policies.update((await self.world.read(f"auth/ldap/groups/{group}"))["policies"])
-        return aliases[0]["mount_type"] == "ldap" and bool(policies & {"denies", "gated"})
+        kind = aliases[0]["mount_type"]
+        return kind == "jwt" or (kind == "ldap" and bool(policies & {"denies", "gated"}))
 
     async def _iter_live_tokens(self, prefix: str) -> AsyncIterator[tuple[str, Auth, str]]:
         """Yield each service token's entity ID or display name, and its verdict. No report can list a batch token."""

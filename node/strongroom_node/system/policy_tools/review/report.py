@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 
 _LIMITATIONS: Final = (
     "Not listed: batch tokens, and the identities of other namespaces, including the administrators of ancestors.",
-    "A provider's users are listed once they have an entity or a mapping. Others can log in with a listed role.",
-    "A person's groups at a provider are those of their last login or SCIM update.",
+    "A provider's users are listed once they have an entity or a mapping. The rows of roles and groups cover others.",
+    "A person's account and groups at a provider are as of their last login or SCIM update, and may be gone.",
     "Access through an auth method's group mapping is listed for a person only while they hold a token.",
     "Not listed: what someone could gain by changing policies, identities or auth methods, or with a child token.",
     "A change that was made during the review may be missing.",
@@ -80,7 +80,7 @@ async def review_access(engine: SystemEngine, request: Request) -> Response:
     limit = parse_limit(request)
     folder = _parse_folder(engine, request)
     key = components.tokens.derive_key(KEY_PURPOSE)
-    associated_data = msgspec.json.encode([request.token, "review", folder])
+    associated_data = msgspec.json.encode([request.token, "review of principals", folder])  # 0.10.0 has another order
     cursor = request.get("after", "")
     after = decrypt_cursor(key, associated_data, cursor) if cursor else ScanPosition(counts=(0,))
     authorizer = await components.authorizers.load(request)
@@ -96,7 +96,7 @@ async def review_access(engine: SystemEngine, request: Request) -> Response:
     if namespace_path := folder.removesuffix(components.descendants.locate(folder)[1]):
         notes.append(f"The folder is in the namespace {namespace_path}. Repeat the review there, for its identities.")
     elif not any(mount.path.startswith(folder) or folder.startswith(mount.path) for mount in mounts):
-        notes.append("No mount of this namespace serves the folder. Check its spelling, and the namespace.")
+        notes.insert(0, "No mount of this namespace serves the folder. Check its spelling, and the namespace.")
     deadline = components.now() + SCAN_TIMEOUT_SECONDS
     cursor = ""
     async with aclosing(index.principals.iter_principals(components, after)) as principals:

@@ -66,7 +66,7 @@ class RowBuilder:
         for credential in principal.credentials:
             may_be_restricted = await self._access.has_restrictions(credential.unknown_policies)
             caveat = credential.find_caveat(may_be_restricted=may_be_restricted)
-            if (signature := (frozenset(credential.entry.policies), caveat)) in evaluated:
+            if (signature := (frozenset(credential.entry.policies), caveat, credential.may_create_tokens)) in evaluated:
                 continue  # most tokens are like their login
             evaluated.add(signature)
             async for access in self._iter_access(principal, credential):
@@ -94,7 +94,8 @@ class RowBuilder:
             for group in _list_sources(grant.policy, credential, sources):
                 yield _Access(grant, group, group and f"identity/group/name/{group}")
         context = self._components.identity.get_template_context(credential.entry.entity_id)
-        conditions = await self._access.decide_token_roles(credential.policies, context, self._token_roles)
+        roles = self._token_roles if credential.may_create_tokens else {}
+        conditions = await self._access.decide_token_roles(credential.policies, context, roles)
         for name, condition in conditions.items():
             role = self._token_roles[name]
             parent = Credential(TokenEntry(key="")) if role.is_orphan else credential  # an orphan has no entity

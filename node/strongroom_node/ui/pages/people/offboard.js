@@ -31,31 +31,23 @@ const formatCounts = (counts, nouns) =>
 		.map(([kind, noun]) => (counts[kind] === null ? `any ${noun}s` : pluralize(counts[kind], noun)))
 		.join(", ");
 
-/** Name the tokens that outlive their creator. `tokens` is null if the caller may not see them. */
-export function SurvivingTokens(tokens) {
-	if (!tokens) return " Any orphan tokens that they created keep working; the access review names their creator.";
-	const describe = ({ display_name: name, policies, expire_time: time }) =>
+/** Name the tokens that outlive their creator. The caller may not see them all, so the sentence is always there. */
+export function SurvivingTokens(tokens = []) {
+	const Token = ({ display_name: name, policies, last_time: created, expire_time: expiry }) =>
 		h(
 			"li",
 			null,
 			h("code", null, name),
-			` with ${policies.join(", ")}, `,
-			time ? ["expires ", Time(time)] : "never expires",
+			` with ${policies.join(", ")}, created `,
+			Time(created),
+			expiry ? [", expires ", Time(expiry)] : ", never expires",
 		);
-	return (
+	const more = tokens.length - SURVIVING_TOKENS_MAX;
+	return [
+		" Any orphan tokens that they created keep working until you revoke them.",
 		tokens.length > 0 &&
-		h(
-			"div",
-			null,
-			`${pluralize(tokens.length, "orphan token")} that they created will keep working until you revoke ${tokens.length > 1 ? "them" : "it"} under Tokens:`,
-			h(
-				"ul",
-				null,
-				tokens.slice(0, SURVIVING_TOKENS_MAX).map(describe),
-				tokens.length > SURVIVING_TOKENS_MAX && h("li", null, "and more"),
-			),
-		)
-	);
+			h("ul", null, tokens.slice(0, SURVIVING_TOKENS_MAX).map(Token), more > 0 && h("li", null, `and ${more} more`)),
+	];
 }
 
 export async function offboardPerson(entity) {

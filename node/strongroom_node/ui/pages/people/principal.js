@@ -7,7 +7,6 @@ import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
 import { ENTITY } from "./directory.js";
 
-const KINDS = { entity: "Person", user: "Person" };
 const VERDICT_HINTS = {
 	possible: "Only the provider knows whether the next login gets this access.",
 	no_login: "The policies allow it, but there is no login and no token.",
@@ -46,7 +45,7 @@ export function createPrincipalCells() {
 	}
 	function Principal(name, { kind, entity_id: id, source, created_by: creators }) {
 		const path = { entity: ENTITY + id, user: source, role: name, group: name }[kind];
-		const details = [KINDS[kind] ?? formatLabel(kind), kind !== "token" && source !== name && source];
+		const details = [formatLabel(kind), kind !== "token" && source !== name && source];
 		return Lines(
 			Link(path, name),
 			escapeControls([...details, creators && `created by ${creators}`].filter(Boolean).join(", ")),

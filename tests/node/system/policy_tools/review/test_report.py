@@ -279,8 +279,9 @@ async def test_like_tokens_of_a_token_role_share_a_row_and_directly_created_ones
     await node.request("update", "auth/token/roles/any", allowed_policies=["pay"])
     for path in ("create/any", "create/any", "create", "create"):
         await node.request("update", f"auth/token/{path}", policies=["pay"], display_name=path)
-    names = select_columns(await fetch_review(node), "identity", kind="token")
-    assert names == [("token",), ("token-create",), ("token-create",), ("token-create-any",)]
+    await node.request("update", "auth/token/create/any", display_name="other")
+    names = [name for (name,) in select_columns(await fetch_review(node), "identity", kind="token")]
+    assert names == ["token", "token-create", "token-create", "token-create-any", "token-other"]
 
 
 @pytest.mark.slow
