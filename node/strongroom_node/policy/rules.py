@@ -112,6 +112,11 @@ class PathRule:
         return bool(self.capabilities & DENY) or self.has_conditions
 
     @property
+    def is_limiting(self) -> bool:
+        """Return whether a caller could do more without the rule: it is a restriction, or has constraints."""
+        return self.is_restriction or self.has_constraints
+
+    @property
     def is_templated(self) -> bool:
         """Return whether the path depends on the caller's identity."""
         return "{{" in self.path

@@ -28,7 +28,7 @@ def describe_nested_restrictions(policies: Mapping[str, Sequence[PathRule]]) -> 
 
 def may_be_outranked(rule: PathRule) -> bool:
     """Return whether a rule is a restriction with `+`. Any other loses only to the rules inside it."""
-    return is_segment_pattern(rule.path) and (rule.is_restriction or rule.has_constraints)
+    return is_segment_pattern(rule.path) and rule.is_limiting
 
 
 def _compile_grants(policies: Mapping[str, Sequence[PathRule]], names: Iterable[str]) -> RuleTable:

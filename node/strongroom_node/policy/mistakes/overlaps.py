@@ -36,7 +36,7 @@ def _iter_overlaps(rules: Sequence[PathRule]) -> Iterator[tuple[PathRule, str, s
     """Yield a restriction, the pattern of a grant that outranks it, and the result of `intersect_patterns`."""
     paths = {rule.path for rule in rules}
     denied_paths = {rule.path for rule in rules if rule.capabilities & DENY}
-    restricted_paths = {rule.path for rule in rules if rule.is_restriction or rule.has_constraints}
+    restricted_paths = {rule.path for rule in rules if rule.is_limiting}
     grants = {rule.path: compute_priority(rule.path) for rule in rules if rule.capabilities}
     for restriction in islice(filter(may_be_outranked, rules), RESTRICTIONS_CHECKED_MAX):
         priority = compute_priority(restriction.path)

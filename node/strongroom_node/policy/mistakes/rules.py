@@ -24,14 +24,14 @@ _SECRET_ROUTE: Final = re.compile(r"/(?=(?:data|delete|destroy|subkeys|undelete)
 
 def list_policy_mistakes(policy: Policy, kv_mounts: Collection[str]) -> list[str]:
     """Describe each invalid condition, and each restriction that matches nothing or loses to a grant."""
-    ineffective_rules = (rule for rule in policy.rules if _is_restricting(rule) and _has_false_wildcard(rule.path))
+    ineffective_rules = (rule for rule in policy.rules if rule.is_limiting and _has_false_wildcard(rule.path))
     mistakes = [*policy.invalid_conditions, *map(_describe_false_wildcard, ineffective_rules)]
     return mistakes + list_kv_mistakes(policy, kv_mounts) + list_overridden_restrictions(policy.rules)
 
 
 def list_kv_mistakes(policy: Policy, kv_mounts: Collection[str]) -> list[str]:
     """Describe each restriction that matches no secret of a KV version 2 mount, for lack of `data/` or of a `*`."""
-    paths = dict.fromkeys(rule.path for rule in policy.rules if _is_restricting(rule))
+    paths = dict.fromkeys(rule.path for rule in policy.rules if rule.is_limiting)
     if not (kv_mounts and paths):
         return []
     mistakes = [rule.message for rule in find_misplaced_rules(policy.text, kv_mounts) if rule.loses_restriction]
@@ -45,11 +45,6 @@ def list_kv_mistakes(policy: Policy, kv_mounts: Collection[str]) -> list[str]:
 
 def _has_false_wildcard(path: str) -> bool:
     return _EVENTS_PATH not in path and _FALSE_WILDCARD.search(_WILDCARD_HOST.sub("a", path)) is not None
-
-
-def _is_restricting(rule: PathRule) -> bool:
-    """Return whether a caller could do more without the rule. Any other rule that matches nothing only denies."""
-    return rule.is_restriction or rule.has_constraints
 
 
 def _describe_false_wildcard(rule: PathRule) -> str:
