@@ -16,6 +16,7 @@ from strongroom_node.tokens.policies import (
     NON_ASSIGNABLE_POLICIES,
     ROOT_POLICY,
     deduplicate_names,
+    require_still_granted,
     sanitize_policies,
 )
 from strongroom_node.tokens.roles import TokenRole
@@ -341,15 +342,14 @@ def _resolve_role_policies(token_request: TokenRequest, parent: TokenEntry, role
     add_default = (
         not token_request.no_default_policy
         and not role.token_no_default_policy
-        and DEFAULT_POLICY not in role.disallowed_policies
-        and not matches_any(DEFAULT_POLICY, role.disallowed_policies_glob)
+        and not _is_listed(DEFAULT_POLICY, role.disallowed_policies, role.disallowed_policies_glob)
     )
     policies = sanitize_policies(token_request.policies, add_default=add_default) if token_request.policies else ()
     if role.allowed_policies or role.allowed_policies_glob:
         allowed_policies = sanitize_policies(role.allowed_policies, add_default=add_default)
         globs = deduplicate_names(role.allowed_policies_glob)
         for name in policies:
-            if name not in allowed_policies and not matches_any(name, globs):
+            if not _is_listed(name, allowed_policies, globs):
                 raise BadRequest(
                     f"token policies ({_format_quoted_list(policies)}) must be subset of the role's allowed policies "
                     f"({_format_quoted_list(allowed_policies)}) or glob policies ({_format_quoted_list(globs)})"
@@ -358,23 +358,28 @@ def _resolve_role_policies(token_request: TokenRequest, parent: TokenEntry, role
     else:
         policies = policies or sanitize_policies(parent.policies, add_default=add_default)
     for name in policies:
-        if name in role.disallowed_policies or matches_any(name, role.disallowed_policies_glob):
+        if _is_listed(name, role.disallowed_policies, role.disallowed_policies_glob):
             raise BadRequest(f'token policy "{name}" is disallowed by this role')
     return policies
 
 
-def is_policy_permitted(role: TokenRole, name: str) -> bool:
-    """Return whether a role's policy lists let an existing token keep a policy.
+def require_policies_permitted(role: TokenRole, policies: tuple[str, ...]) -> None:
+    """Reject a renewal with BadRequest unless a role's policy lists let an existing token keep its policies.
 
     Disallowing `*` only closes the role to new tokens. The SCIM guide does that, and renews the role's one token.
     """
     disallowed_globs = tuple(glob for glob in role.disallowed_policies_glob if glob != "*")
-    if name in role.disallowed_policies or matches_any(name, disallowed_globs):
-        return False
-    if not (role.allowed_policies or role.allowed_policies_glob):
-        return True
-    allowed_policies = sanitize_policies(role.allowed_policies, add_default=False)
-    return name in allowed_policies or matches_any(name, deduplicate_names(role.allowed_policies_glob))
+    require_still_granted(
+        policies, is_granted=lambda name: not _is_listed(name, role.disallowed_policies, disallowed_globs)
+    )
+    if role.allowed_policies or role.allowed_policies_glob:
+        allowed_policies = sanitize_policies(role.allowed_policies, add_default=False)
+        globs = deduplicate_names(role.allowed_policies_glob)
+        require_still_granted(policies, is_granted=lambda name: _is_listed(name, allowed_policies, globs))
+
+
+def _is_listed(name: str, names: tuple[str, ...], globs: tuple[str, ...]) -> bool:
+    return name in names or matches_any(name, globs)
 
 
 def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, token_type: str) -> None:

@@ -15,9 +15,7 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_node.tokens import creation, responses
-from strongroom_node.tokens.creation import is_policy_permitted
 from strongroom_node.tokens.mount import TokenEngine
-from strongroom_node.tokens.policies import require_still_granted
 from strongroom_node.tokens.responses import TOKEN_DETAILS
 from strongroom_node.tokens.role_paths import ROLE_PATHS
 from strongroom_node.tokens.roles import TokenRole
@@ -209,7 +207,7 @@ async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: To
     role = engine.get_role(entry.role)
     if role is None:
         raise BadRequest(f'failed to renew entry: original token role "{entry.role}" could not be found, not renewing')
-    require_still_granted(entry.policies, is_granted=lambda name: is_policy_permitted(role, name))
+    creation.require_policies_permitted(role, entry.policies)
     return RequestedTTL(
         ttl=entry.ttl,
         period=role.token_period or entry.period,
