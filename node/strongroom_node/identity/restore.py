@@ -34,11 +34,11 @@ async def keep_people(
     lacks. It gets this namespace's entities and groups.
     """
     identity = namespace.narrow("identity/", "identity/")
-    later_entity_ids = await identity.list_later(keys.ENTITY)
-    later_ids.update(later_entity_ids, await identity.list_later(keys.GROUP))
-    await _report_entities(identity, Outcome.KEPT, later_entity_ids)
-    await _report_entities(identity, Outcome.CHANGED, await identity.list_changed(keys.ENTITY))
-    deleted = await _load_entities(identity, await identity.list_deleted(keys.ENTITY))
+    entity_ids = await identity.compare_names(keys.ENTITY)
+    later_ids.update(entity_ids.later, await identity.list_later(keys.GROUP))
+    await _report_entities(identity, Outcome.KEPT, entity_ids.later)
+    await _report_entities(identity, Outcome.CHANGED, entity_ids.changed)
+    deleted = await _load_entities(identity, entity_ids.deleted)
     alias_owners = await _load_entities(identity, await _list_alias_owners(identity, emptied))
     provisioned = await _load_deleted_scim_groups(identity)
     clients = [scim.get_client_by_key(identity.restored, key) for key in await identity.list_deleted(scim.CLIENT)]

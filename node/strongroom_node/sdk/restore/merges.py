@@ -4,16 +4,13 @@ from collections.abc import Callable
 
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.restore.rules import report_current_records
 from strongroom_node.sdk.restore.states import Outcome, RestoreStates
 
 
 async def keep_current_records[T](states: RestoreStates, path: str, records: Records[T]) -> dict[str, T]:
     """Copy the current records, and return the deleted ones by key. The caller decides which of those return."""
-    for key in await states.list_later(records.prefix):
-        states.report(Outcome.KEPT, path + records.decode_name(key))
-    for key in await states.list_changed(records.prefix):
-        states.report(Outcome.CHANGED, path + records.decode_name(key))
-    keys = iter_time_sliced(await states.list_deleted(records.prefix))
+    keys = iter_time_sliced(await report_current_records(states, path, records))
     deleted = {key: record async for key in keys if (record := records.get(states.restored, key)) is not None}
     await states.copy(records.prefix)
     return deleted

@@ -67,9 +67,7 @@ class RestoreRules:
         returning = {**self.returning, **(self.users if do_users_return else {})}
         deleted_records = []
         for path, records in {**self.returning, **self.users}.items():
-            _report(states, Outcome.KEPT, path, records, await states.list_later(records.prefix))
-            _report(states, Outcome.CHANGED, path, records, await states.list_changed(records.prefix))
-            keys = await states.list_deleted(records.prefix)
+            keys = await report_current_records(states, path, records)
             if path in returning:
                 deleted_records += [
                     (path, key, records.get(states.restored, key)) async for key in iter_time_sliced(keys)
@@ -84,6 +82,14 @@ class RestoreRules:
             put_deleted_record(states, path, returning[path], key, record)
         if self.merge is not None:
             await self.merge(states)
+
+
+async def report_current_records(states: RestoreStates, path: str, records: Records[Any]) -> list[str]:
+    """Report the later and the changed records, which stay as they are. Return the keys of the deleted ones."""
+    names = await states.compare_names(records.prefix)
+    _report(states, Outcome.KEPT, path, records, names.later)
+    _report(states, Outcome.CHANGED, path, records, names.changed)
+    return names.deleted
 
 
 def put_deleted_record[T](states: RestoreStates, path: str, records: Records[T], key: str, record: T) -> bool:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 from operator import itemgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -48,6 +48,14 @@ class _Difference(msgspec.Struct, gc=False):
     key: str
     is_in_restored: bool
     current_record: bytes | None
+
+
+class ComparedNames(NamedTuple):
+    """The results of `list_later`, `list_changed` and `list_deleted` for one location."""
+
+    later: list[str]
+    changed: list[str]
+    deleted: list[str]
 
 
 @dataclass(frozen=True)
@@ -96,14 +104,21 @@ class RestoreStates:
 
     async def list_changed(self, location: str) -> list[str]:
         """Return the names below a location that have different values in the two states."""
-        return await self._list_names(
-            location,
-            lambda each: (
-                each.is_in_restored
-                and each.current_record is not None
-                and self.restored.get(each.key) != self.current.get(each.key)
-            ),
-        )
+        return (await self.compare_names(location)).changed
+
+    async def compare_names(self, location: str) -> ComparedNames:
+        """Return the later, changed and deleted names below a location, from one pass over both states."""
+        names = ComparedNames([], [], [])
+        async for page in self._iter_differences(location):
+            async for each in iter_time_sliced(page):
+                name = each.key.removeprefix(location)
+                if not each.is_in_restored:
+                    names.later.append(name)
+                elif each.current_record is None:
+                    names.deleted.append(name)
+                elif self.restored.get(each.key) != self.current.get(each.key):
+                    names.changed.append(name)
+        return names
 
     async def list_differences(self, location: str) -> list[str]:
         """Return the names below a location that were written or deleted since the snapshot."""
