@@ -5,9 +5,9 @@ from dataclasses import MISSING, dataclass, fields, replace
 from typing import Any
 
 from benchmarks.macro.certificates import CERTIFICATES
-from benchmarks.macro.workloads import NAMESPACE_WORKLOADS, WORKLOADS
+from benchmarks.macro.workloads import NAMESPACE_WORKLOADS, TOKEN_WORKLOADS, WORKLOADS
 
-ALL_WORKLOADS = {**WORKLOADS, **CERTIFICATES, **NAMESPACE_WORKLOADS}
+ALL_WORKLOADS = {**WORKLOADS, **CERTIFICATES, **NAMESPACE_WORKLOADS, **TOKEN_WORKLOADS}
 """All workloads by name. The PKI workloads have their own plan."""
 
 CLOSED, OPEN = "closed", "open"

@@ -316,6 +316,48 @@ TENANT_WRITE = InNamespace("kv-write-namespace", "kv-write in a namespace", WRIT
 TENANT_READ = InNamespace("kv-read-namespace", "kv-read in a namespace", replace(READ, items=write_tenant_secrets))
 NAMESPACE_WORKLOADS = {workload.name: workload for workload in (TENANT_READ, TENANT_WRITE)}
 
+
+def create_batch_token(server: Server, _size: int) -> Items:
+    """Return the batch token of a login, on a mount that has the tombstone of another role."""
+    server.request("POST", "sys/auth/batch", {"type": "approle"})
+    fields = {"token_type": "batch", "token_policies": ["bench"], "token_ttl": "24h"}
+    for name in ("bench", "deleted"):
+        server.request("POST", f"auth/batch/role/{name}", {"role_id": name, **fields})
+    server.request("DELETE", "auth/batch/role/deleted")
+    secret_id = server.request("POST", "auth/batch/role/bench/secret-id", {})["data"]["secret_id"]
+    login = server.request("POST", "auth/batch/login", {"role_id": "bench", "secret_id": secret_id})
+    return [login["auth"]["client_token"]]
+
+
+def create_restricted_token(server: Server, _size: int) -> Items:
+    """Return a token with a `deny` inside the grant of its reads, which does not match them."""
+    server.request("POST", "sys/policies/acl/deny", {"policy": 'path "kv/data/+/prod/*" { capabilities = ["deny"] }'})
+    fields = {"policies": ["bench", "deny"], "ttl": "24h", "no_parent": True}
+    return [server.request("POST", "auth/token/create", fields)["auth"]["client_token"]]
+
+
+@dataclass(frozen=True, slots=True)
+class ReadsWithToken:
+    """The workload `kv-read` with another kind of token."""
+
+    name: str
+    summary: str
+    create_token: ItemFactory
+
+    def requests(self, server: Server, _token: str, size: int) -> list[str]:
+        """Return the encoded requests."""
+        (token,) = server.items(self.create_token, 0)
+        return READ.requests(server, token, size)
+
+
+TOKEN_WORKLOADS = {
+    workload.name: workload
+    for workload in (
+        ReadsWithToken("kv-read-batch", "kv-read with a batch token", create_batch_token),
+        ReadsWithToken("kv-read-deny", "kv-read with a policy that denies other secrets", create_restricted_token),
+    )
+}
+
 POLICY = """
 path "kv/data/*"              { capabilities = ["create", "read", "update"] }
 path "kv/metadata/*"          { capabilities = ["read", "list"] }
