@@ -1,5 +1,7 @@
 """A batch token ends with its user, role or auth method, although it is not stored."""
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 from support.harness.namespaces import list_keys
@@ -7,11 +9,14 @@ from support.harness.node import running_node
 from support.samples.people import People
 
 from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.mounts.deletions import DeletionService
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
+from strongroom_node.tokens import batch_tombstones
 from strongroom_node.tokens.login import LoginContext, draft_login_token
+from strongroom_node.tokens.tombstones import TokenSelector
 from strongroom_node.tokens.ttl import TTLLimits
 
 DAY_SECONDS = 86_400
@@ -115,10 +120,11 @@ async def test_tombstone_is_kept_for_the_longest_ttl(logins, tuned_days, later_d
 async def test_token_from_before_a_lower_max_ttl_does_not_outlive_its_tombstone(logins, path, later_ttl):
     await logins.write("sys/auth/approle/tune", default_lease_ttl="2160h", max_lease_ttl="2160h")
     token = await logins.issue("role")
+    bystander = await logins.issue("role", "b")
     await logins.write("sys/auth/approle/tune", default_lease_ttl="1h", max_lease_ttl=later_ttl)
     await logins.delete(path)
     await logins.run_due_work(89 * DAY_SECONDS)
-    assert await logins.list_valid(token) == []
+    assert await logins.list_valid(token, bystander) == ([] if path.startswith("sys/") else [bystander])
     await logins.run_due_work(2 * DAY_SECONDS)
     assert [key for key in list_keys(logins.node) if "batch" in key and "lease/" in key] == []
 
@@ -129,6 +135,57 @@ async def test_token_from_before_a_lower_server_limit_does_not_outlive_its_tombs
     await logins.delete(RECORDS["role"] + "a")
     await logins.run_due_work(31 * DAY_SECONDS)
     assert await logins.list_valid(token) == []
+
+
+@pytest.mark.parametrize("path", ["auth/approle/role/a", "sys/auth/approle"])
+@pytest.mark.parametrize("lowered_by", ["server", "previous release"])
+async def test_token_from_before_an_unrecorded_lower_limit_stays_invalid(logins, monkeypatch, path, lowered_by):
+    mounts = logins.node.core.components.mounts
+
+    async def set_ttl(days):
+        seconds = days * DAY_SECONDS
+        if lowered_by == "server":
+            mounts.default_limits = TTLLimits(seconds, seconds)
+        else:
+            for method in ("approle", "userpass"):
+                await logins.write(f"sys/auth/{method}/tune", default_lease_ttl=seconds, max_lease_ttl=seconds)
+
+    monkeypatch.setattr(DeletionService, "retain_max_ttl", lambda *_: asyncio.sleep(0))
+    await set_ttl(90)
+    token = await logins.issue("role")
+    other_mounts_token = await logins.issue("user")
+    await set_ttl(1)
+    await logins.delete(path)
+    if path.startswith("sys/"):
+        await logins.write(path, type="approle")
+    await set_ttl(90)
+    logins.node.time += 1
+    later = await logins.issue("role")
+    await logins.run_due_work(33 * DAY_SECONDS)
+    assert not [key for key in list_keys(logins.node) if "lease/batch-tombstone/" in key]
+    assert await logins.list_valid(token, other_mounts_token, later) == [other_mounts_token, later]
+
+
+async def expire_tombstone(logins, mount_path, time):
+    components = logins.node.core.components
+    with components.scope.view("").transaction() as tx:
+        key = components.tokens.batch_tombstones.put(tx, TokenSelector(mount_path, "role"), "a", time)
+    await tx.commit()
+    await components.tokens.batch_tombstones.delete(key)
+
+
+async def test_cutoffs_never_go_back_and_the_latest_are_kept(logins, monkeypatch):
+    monkeypatch.setattr(batch_tombstones, "CUTOFFS_MAX", 2)
+    for name, time in (("a", 30), ("b", 10), ("a", 5), ("c", 20)):
+        await expire_tombstone(logins, f"auth/{name}/", time)
+    draft = TokenEntry(key="", type="batch", creation_time=10, creation_ttl=90 * DAY_SECONDS)
+    store = logins.node.core.components.tokens.batch_tombstones
+    assert [name for name in "abc" if store.is_invalidated(replace(draft, path=f"auth/{name}/login"))] == ["a", "c"]
+
+
+async def test_cutoff_from_a_clock_that_was_ahead_rejects_no_token_with_the_default_ttl(logins):
+    await expire_tombstone(logins, "auth/approle/", logins.node.time + 365 * DAY_SECONDS)
+    assert await logins.list_valid(await logins.issue("role"))
 
 
 async def test_expiry_of_a_tombstone_leaves_the_later_ones_in_force(logins):

@@ -8,7 +8,6 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.core.config import SYSTEM_TTL_SECONDS
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.mounts.user_aliases import RETENTION_SECONDS, UserAliases
 from strongroom_node.expiration.ended_tokens import remove_tokens
@@ -27,7 +26,7 @@ from strongroom_node.sdk.internal.login_records import RecordKind
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.batch_tombstones import MOUNT_FIELD
+from strongroom_node.tokens.batch_tombstones import MOUNT_FIELD, RETENTION_SECONDS_MIN
 from strongroom_node.tokens.keys import TOKEN_ID_PREFIX
 from strongroom_node.tokens.record import decode_entry
 from strongroom_node.tokens.store import TokenStore
@@ -99,15 +98,17 @@ class DeletionService:
         self._schedule_batch_expiry(tx, mount, key)
 
     async def retain_max_ttl(self, before: Mount, after: Mount) -> None:
-        """Keep later tombstones until an auth method's existing batch tokens expire, if a tune lowers its max TTL."""
+        """Keep later tombstones until an auth method's existing batch tokens expire, if a tune lowers its max TTL.
+
+        An earlier expiry would end the tokens of the mount's other users and roles too.
+        """
         if before.is_auth and self._get_batch_ttl_bound(after) < self._get_batch_ttl_bound(before):
             with self._tombstones.view.transaction() as tx:
                 self._schedule_batch_expiry(tx, before, before.path + _FORMER_TTL_NAME)
             await tx.commit()
 
     def _get_batch_ttl_bound(self, mount: Mount) -> float:
-        # A token may be from before the mount or the server got a maximum of its own.
-        return max(mount.config.max_lease_ttl, self._mounts.default_limits.max, SYSTEM_TTL_SECONDS)
+        return max(mount.config.max_lease_ttl, self._mounts.default_limits.max, RETENTION_SECONDS_MIN)
 
     def _schedule_batch_expiry(self, tx: Transaction, mount: Mount, key: str) -> None:
         due_time = self._tokens.now() + self._get_batch_ttl_bound(mount) + _CLOCK_SKEW_SECONDS
