@@ -38,7 +38,7 @@ def detach_lease(tokens: TokenStore, root: TokenEntry, owner: TokenEntry, lease:
     expire_time = min(lease.expire_time, _compute_latest_expiry(root), _compute_latest_expiry(owner))
     has_other_entity = bool(root.entity_id) and owner.entity_id != root.entity_id
     is_in_same_namespace = owner.type != SHADOW and owner.namespace == root.namespace
-    holders = (root, *_iter_lineage(tokens, owner, root)) if is_in_same_namespace else ()
+    holders = (root, *_iter_lineage(tokens, owner)) if is_in_same_namespace else ()
     token_keys = {
         key for holder in holders for key in (holder.key, tokens.compute_accessor_key(holder.accessor)) if key
     }
@@ -57,11 +57,11 @@ def detach_lease(tokens: TokenStore, root: TokenEntry, owner: TokenEntry, lease:
     )
 
 
-def _iter_lineage(tokens: TokenStore, entry: TokenEntry, root: TokenEntry) -> Iterator[TokenEntry]:
-    """Yield a token and its ancestors up to `root`. They are still stored, because a removal starts at the leaves."""
+def _iter_lineage(tokens: TokenStore, entry: TokenEntry) -> Iterator[TokenEntry]:
+    """Yield a token and its ancestors in this namespace. A removal starts at the leaves, so they are still stored."""
     for _ in range(ANCESTORS_MAX + 1):
         yield entry
-        if entry.key == root.key or not entry.parent or (parent := tokens.get_stored(entry.parent)) is None:
+        if not entry.parent or (parent := tokens.get_stored(entry.parent)) is None:
             return
         entry = parent
 

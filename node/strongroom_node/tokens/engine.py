@@ -274,6 +274,7 @@ async def revoke_orphan(engine: TokenEngine, request: Request) -> None:
 async def _revoke_token(engine: TokenEngine, entry: TokenEntry) -> None:
     _require_revocable(entry)
     await engine.store.revoke(entry.key)
+    await engine.support.expire_detached_leases(entry.key)  # those of its children from a deleted token role
 
 
 async def _revoke_invalidated_token(engine: TokenEngine, key: str) -> None:

@@ -349,6 +349,21 @@ async def test_revoking_a_token_between_a_deleted_role_and_a_lease_revokes_the_l
     assert logins.accounts.existing == set(leases[:depth])
 
 
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize("route", ["revoke", "revoke-accessor", "revoke-orphan"])
+async def test_revoking_the_parent_of_a_deleted_token_roles_token_revokes_its_lease(logins, prefix, route):
+    await logins.write(prefix + RECORDS["token role"] + "a", allowed_policies="all")
+    parents = [(await logins.write(prefix + "auth/token/create", policies=["all"])).auth for _ in range(2)]
+    tokens = [await logins.create_token(each.client_token, prefix + "auth/token/create/a") for each in parents]
+    leases = [await logins.lease(token, prefix) for token in tokens]
+    await logins.node.request("delete", prefix + RECORDS["token role"] + "a")
+    await logins.run_due_work()
+    field = {"accessor": parents[0].accessor} if route == "revoke-accessor" else {"token": parents[0].client_token}
+    await logins.node.request("update", f"{prefix}auth/token/{route}", "root", field)
+    await logins.run_due_work()
+    assert logins.accounts.existing == set(leases if route == "revoke-orphan" else leases[1:])
+
+
 async def test_revoking_a_path_in_a_namespace_keeps_the_leases_of_a_deleted_role_of_its_ancestor(logins):
     token = await logins.issue("role")
     owners = (token, await logins.create_token(token, "team/auth/token/create"))
