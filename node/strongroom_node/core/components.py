@@ -229,6 +229,7 @@ def _register_identity_engine(
             count_scim_problem,
             services.deletions.end_entity_access,
             services.deletions.user_aliases.require_deletable,
+            services.deletions.user_aliases.block_former_users,
         )
     )
     return offboarding

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from strongroom_node.identity import alias_index, groups, keys
+from strongroom_node.identity import alias_index, blocked_users, groups, keys
 from strongroom_node.identity.records import Alias, Entity, decode_entity, encode
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
@@ -74,6 +74,7 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
                 )
             tx.put(keys.ALIAS + alias.id, alias.owner.encode())
             alias_index.put_entry(tx, alias)
+            blocked_users.delete(tx, alias.mount_accessor, alias.name)
     tx.put(keys.ENTITY + after.id, encode(after))
 
 

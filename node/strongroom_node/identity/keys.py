@@ -9,6 +9,7 @@ entity/offboarded/<id>              the latest offboarding; it outlives the enti
 alias/id/<id>                       ID of the entity
 alias/name/<accessor>/<name>        ID | ID of the entity; `alias_index.py` hashes some names
 alias/salt                          the secret salt of those hashes
+blocked-user/<accessor>/<name>      ID of the disabled entity that has lost this alias
 group/id/<id>, group/name/<name>    as for entities
 group/member/<id>/<entity>          the group's member entities; the value may name the membership's writer
 group/size/<id>                     the member count in decimal, if a membership changed in storage format 4 or later
@@ -31,6 +32,7 @@ ENTITY_MEMBERSHIP_MARKER: Final = "entity/joined/"
 ALIAS: Final = "alias/id/"
 ALIAS_SALT: Final = "alias/salt"
 ALIAS_NAME: Final = "alias/name/"
+BLOCKED_USER: Final = "blocked-user/"
 GROUP: Final = "group/id/"
 GROUP_NAME: Final = "group/name/"
 GROUP_MEMBER: Final = "group/member/"

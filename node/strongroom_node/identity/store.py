@@ -13,6 +13,7 @@ from strongroom_cluster.write_tracker import wait_for_seen_writes
 from strongroom_node.identity import (
     alias_index,
     alias_metadata,
+    blocked_users,
     entities,
     groups,
     keys,
@@ -25,6 +26,7 @@ from strongroom_node.identity import (
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
+from strongroom_node.sdk.diagnosis.notes import note_failure
 from strongroom_node.sdk.errors import PermissionDenied, TooManyRequests
 from strongroom_node.sdk.internal.previous_alias import JWT_MOUNT_TYPES, PREVIOUS_ALIAS_KEY
 from strongroom_node.sdk.mount import Mount
@@ -325,6 +327,7 @@ class IdentityStore:
         entity = entities.get_by_alias(tx, mount.accessor, name)
         if entity is None:
             scim_users.require_unassigned_name(tx, mount.accessor, name)
+            self._require_unblocked_user(tx, mount, name)
             entity = entities.build_entity(tx, now)
         alias = entity.get_alias(mount.accessor)
         if alias is None:
@@ -341,6 +344,15 @@ class IdentityStore:
         if updated_alias in entity.aliases:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(updated_alias, updated=now), now)
+
+    def _require_unblocked_user(self, tx: Transaction, mount: Mount, name: str) -> None:
+        entity_id = blocked_users.find_entity_id(tx, mount.accessor, name)
+        if entity_id and not self.is_active(entity_id):
+            note_failure(
+                "The credential is valid, but the user's entity was disabled when it lost its alias.",
+                "Create an alias for the user, or delete the user and create it again.",
+            )
+            raise PermissionDenied
 
     async def delete_mount_aliases(self, mount: Mount, *, is_obsolete: mount_aliases.AliasFilter | None = None) -> None:
         """Delete the aliases of a mount that is being disabled. Their entities and groups remain."""

@@ -5,13 +5,14 @@ does a later creation of the user, in case the task is paused or lost.
 See docs/design/access.md#deleted-users-and-roles.
 """
 
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.mounts.table import MountTable
-from strongroom_node.identity import entities, keys, scim
+from strongroom_node.identity import blocked_users, entities, keys, scim
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.errors import BadRequest
@@ -34,6 +35,7 @@ class UserAliases:
     def retain(self, tx: Transaction, mount: Mount, name: str) -> Alias | None:
         """Set the removal time of a deleted user's alias, and return the alias, unless it stays for good."""
         tx = tx.for_view(self._identity.view)
+        blocked_users.delete(tx, mount.accessor, name)
         entity = entities.get_by_alias(tx, mount.accessor, name)
         if entity is None or (alias := entity.get_alias(mount.accessor)) is None:
             return None
@@ -83,6 +85,13 @@ class UserAliases:
                 f'the entity "{entity.name}" is disabled, and without it its user could log in again: '
                 f"first delete {' and '.join(paths)}"
             )
+
+    def block_former_users(self, tx: Transaction, former_entities: Iterable[Entity]) -> None:
+        """Block the local users who have no alias left after `tx` has changed their disabled entities."""
+        tx = tx.for_view(self._identity.view)
+        for alias in (*entity.aliases for entity in former_entities if entity.disabled):
+            if entities.get_by_alias(tx, alias.mount_accessor, alias.name) is None and self._find_user_path(tx, alias):
+                blocked_users.put(tx, alias)
 
     def _find_user_path(self, tx: Transaction, alias: Alias) -> str:
         """Return the API path of an alias's local user, or an empty string if there is none."""

@@ -87,6 +87,7 @@ class IdentityEngine(Engine):
         count_scim_problem: Callable[[str, str], None],
         end_entity_access: Callable[[Transaction, Entity], None],
         require_entity_deletable: Callable[[Transaction, Entity], None],
+        block_former_users: Callable[[Transaction, list[Entity]], None],
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
@@ -100,6 +101,7 @@ class IdentityEngine(Engine):
         self.count_scim_problem = count_scim_problem
         self.end_entity_access = end_entity_access
         self.require_entity_deletable = require_entity_deletable
+        self.block_former_users = block_former_users
 
     async def load_authorizer(self, request: Request) -> EquivalentAuthorizer:
         """Return the authorizer of a request's caller."""

@@ -74,6 +74,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             warnings += _remove_alias(tx, current_owner, alias.id, now)
         updated_target = entities.put_alias(tx, target, msgspec.structs.replace(alias, **changes), now)
         scim.check_entity_change(tx, target, updated_target)
+        engine.block_former_users(tx, [] if current_owner is None else [current_owner])
         warnings += access_warnings.describe_entity_change(target, updated_target)
     await tx.commit()
     return Response(data={"canonical_id": target.id, "id": alias.id}, warnings=warnings)
@@ -138,7 +139,10 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
     with engine.store.view.transaction() as tx:
         owner_id = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
         entity = None if owner_id is None else entities.get(tx, owner_id.decode())
-        warnings = [] if entity is None else _remove_alias(tx, entity, alias_id, engine.store.now())
+        warnings = []
+        if entity is not None:
+            warnings = _remove_alias(tx, entity, alias_id, engine.store.now())
+            engine.block_former_users(tx, [entity])
     await tx.commit()
     return access_warnings.build_response(warnings)
 

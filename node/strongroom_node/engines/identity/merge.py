@@ -52,6 +52,7 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
         for entity in (target, *sources):
             scim.check_entity_change(tx, entity, None)
         merged = entities.merge(tx, target, sources, alias_ids_to_keep, engine.store.now())
+        engine.block_former_users(tx, [target, *sources])
     await tx.commit()
     return access_warnings.build_response(
         [warning for entity in (target, *sources) for warning in access_warnings.describe_entity_change(entity, merged)]

@@ -1,0 +1,31 @@
+"""The local users who must not log in, because a disabled entity has lost their alias.
+
+Their next login would otherwise create an entity that is not disabled. Rejecting the alias's deletion instead would
+fail `terraform destroy`, which deletes it before its entity. A block ends when the entity is enabled, the name gets an
+alias again, or the user is deleted. Each function runs in one transaction over `identity/`.
+"""
+
+from strongroom_node.identity import keys
+from strongroom_node.identity.records import Alias
+from strongroom_storage.transaction import Transaction
+
+
+def put(tx: Transaction, alias: Alias) -> None:
+    """Block the user of a former alias."""
+    tx.put(_build_key(alias.mount_accessor, alias.name), alias.owner.encode())
+
+
+def find_entity_id(tx: Transaction, accessor: str, name: str) -> str:
+    """Return the ID of a blocked user's former entity, which may be deleted, or an empty string for any other user."""
+    return (tx.get(_build_key(accessor, name)) or b"").decode()
+
+
+def delete(tx: Transaction, accessor: str, name: str) -> None:
+    """End a user's block, if there is one."""
+    key = _build_key(accessor, name)
+    if tx.get(key) is not None:  # a deletion writes its key to the log, and another alias's name may be a role ID
+        tx.delete(key)
+
+
+def _build_key(accessor: str, name: str) -> str:
+    return f"{keys.BLOCKED_USER}{accessor}/{keys.encode_name(name)}"
