@@ -117,17 +117,15 @@ WRONG_REVOCATION_IDENTIFIER: Final = Difference(
     request="Revoke a token or secret ID with its accessor as the value, or a prefix of leases as one lease",
     strongroom="Rejected",
     vault="Accepted, and revokes nothing",
-    openbao=NOT_COMPARED,
+    openbao="Accepted, and revokes nothing",
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
-    is_tested=False,
 )
 NEIGHBORING_RESTRICTION: Final = Difference(
     request="A restriction under another path's name for it, such as `token_policies` for `auth/token/create`",
     strongroom="Rejected, with the intended name",
     vault="Accepted, without the restriction",
-    openbao=NOT_COMPARED,
+    openbao="Accepted, without the restriction",
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
-    is_tested=False,
 )

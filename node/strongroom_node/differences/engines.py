@@ -316,10 +316,9 @@ EXISTING_KEY_TYPE: Final = Difference(
 )
 ROOT_CA_TTL: Final = Difference(
     request="Generate a root CA with a `ttl` above the server's maximum, on a mount without its own",
-    strongroom="Accepted, with that TTL",
-    vault="Accepted, with the server's maximum",
-    openbao=NOT_COMPARED,
+    strongroom="That TTL",
+    vault="The server's maximum",
+    openbao="The server's maximum",
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
-    is_tested=False,
 )

@@ -25,19 +25,25 @@ LOST_POLICY: Final = Difference(
     request="Use a token whose user has lost a policy, or renew one with a policy that its role has lost",
     strongroom="Rejected",
     vault="Accepted",
-    openbao=NOT_COMPARED,
+    openbao="Accepted",
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
-    is_tested=False,
 )
 DISABLED_ENTITY_DELETION: Final = Difference(
     request="Delete a disabled entity whose `userpass` user still exists",
     strongroom="Rejected",
     vault="Accepted",
-    openbao=NOT_COMPARED,
+    openbao="Accepted",
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
-    is_tested=False,
+)
+DISABLED_ENTITY_ALIAS: Final = Difference(
+    request="Log in as a `userpass` user whose alias was deleted from a disabled entity",
+    strongroom="Rejected",
+    vault="Accepted, with a new entity",
+    openbao="Accepted, with a new entity",
+    takeover=NO_EFFECT,
+    handback=Effect(Action.CONSENT, "users whose disabled entity has lost their alias can log in", "blocked-users"),
 )
 SECRET_ID_METADATA: Final = Difference(
     request="Use an identity template that reads an AppRole alias's metadata, after a login whose secret ID has "
@@ -518,17 +524,20 @@ UNBOUND_SHARED_ISSUER_ROLE: Final = Difference(
     request="Write a `jwt` role with only `bound_audiences` for an issuer such as GitHub Actions",
     strongroom="Rejected",
     vault="Accepted, and admits everyone",
-    openbao=NOT_COMPARED,
+    openbao="Accepted, and admits everyone",
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
-    is_tested=False,
 )
 CERT_REVOKED_BY_PKI_MOUNT: Final = Difference(
     request="Log in with a certificate that a PKI mount of the namespace has revoked, without a CRL or OCSP",
     strongroom="Rejected",
     vault="Accepted",
-    openbao=NOT_COMPARED,
+    openbao="Accepted",
     takeover=NO_EFFECT,
-    handback=NO_EFFECT,
-    is_tested=False,
+    handback=Effect(
+        Action.REPORT,
+        "{product} accepts a certificate that a PKI mount has revoked, unless this method has its CRL or uses OCSP",
+        "crls",
+        mount_types=("auth/cert",),
+    ),
 )

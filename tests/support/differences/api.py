@@ -3,6 +3,7 @@
 import socket
 
 from support.differences.probe import describe_status, observe_post, probe
+from support.takeover.logins import log_in
 
 from strongroom_node.differences import api
 
@@ -104,3 +105,36 @@ def prepare_parent_segment(_source):
 @probe(api.MISSPELLED_RESTRICTION)
 def prepare_misspelled_restriction(_source):
     return observe_post("auth/token/roles/misspelled", token_bound_cidr="10.0.0.0/8")
+
+
+@probe(api.NEIGHBORING_RESTRICTION)
+def prepare_neighboring_restriction(_source):
+    def observe(server):
+        status = server.status("POST", "auth/token/create", token_policies="app", ttl="1h")
+        if status == 200:
+            assert server.post("auth/token/create", token_policies="app", ttl="1h")["auth"]["policies"] == ["root"]
+        return describe_status(status)
+
+    return observe
+
+
+@probe(api.WRONG_REVOCATION_IDENTIFIER, cases=("token", "secret-id", "lease"))
+def prepare_wrong_revocation_identifier(source, kind):
+    mount = f"auth/wrong-{kind}"
+    source.post(f"sys/{mount}", type="approle")
+    source.post(f"{mount}/role/a", role_id="a")
+
+    def observe(server):
+        secret = server.post(f"{mount}/role/a/secret-id")["data"]
+        auth = log_in(server, f"{mount}/login", role_id="a", secret_id=secret["secret_id"])
+        path, body = {
+            "token": ("auth/token/revoke", {"token": auth["accessor"]}),
+            "secret-id": (f"{mount}/role/a/secret-id/destroy", {"secret_id": secret["secret_id_accessor"]}),
+            "lease": ("sys/leases/revoke", {"lease_id": f"{mount}/login"}),
+        }[kind]
+        status = server.status("POST", path, **body)
+        server.with_token(auth["client_token"]).get("auth/token/lookup-self")
+        log_in(server, f"{mount}/login", role_id="a", secret_id=secret["secret_id"])
+        return describe_status(status)
+
+    return observe

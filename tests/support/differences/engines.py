@@ -237,3 +237,15 @@ def prepare_existing_key_type(source):
     source.post("sys/mounts/retyped", type="transit")
     source.post("retyped/keys/a")
     return observe_post("retyped/keys/a", type="ed25519")
+
+
+@probe(engines.ROOT_CA_TTL)
+def prepare_root_ca_ttl(source):
+    source.post("sys/mounts/pki-decade", type="pki")
+
+    def observe(server):
+        root = server.post("pki-decade/root/generate/internal", common_name="Root", key_type="ec", ttl="87600h")
+        days = round((root["data"]["expiration"] - datetime.now(UTC).timestamp()) / 86_400)
+        return {3650: "That TTL", 32: "The server's maximum"}[days]
+
+    return observe

@@ -3,6 +3,7 @@
 import json
 import time
 import uuid
+from types import SimpleNamespace
 
 from joserfc import jwk, jwt
 from support.differences.probe import describe_status, observe_post, probe
@@ -32,6 +33,55 @@ def prepare_deleted_user_or_role(source, method):
             auth = log_in(server, f"auth/{mount}/login", role_id=name)
         assert server.status("DELETE", path) == 200
         return describe_status(server.with_token(auth["client_token"]).status("GET", "auth/token/lookup-self"))
+
+    return observe
+
+
+@probe(logins.LOST_POLICY, cases=("userpass", "approle"))
+def prepare_lost_policy(source, method):
+    mount = f"demoted-{method}"
+    source.post(f"sys/auth/{mount}", type=method)
+
+    def observe(server):
+        name = uuid.uuid4().hex
+        if method == "userpass":
+            token = log_in_new_user(server, mount, name, token_policies="a,b")["client_token"]
+            server.post(f"auth/{mount}/users/{name}", token_policies="a")
+            return describe_status(server.with_token(token).status("GET", "auth/token/lookup-self"))
+        path = f"auth/{mount}/role/{name}"
+        server.post(path, role_id=name, bind_secret_id=False, token_bound_cidrs="127.0.0.1", token_policies="a,b")
+        client = server.with_token(log_in(server, f"auth/{mount}/login", role_id=name)["client_token"])
+        client.post("auth/token/renew-self")
+        server.post(path, token_policies="a")
+        return observe_post("auth/token/renew-self")(client)
+
+    return observe
+
+
+def disable_new_user(server, mount, name):
+    """Return the path of a new user's disabled entity."""
+    path = f"identity/entity/id/{log_in_new_user(server, mount, name)['entity_id']}"
+    server.post(path, disabled=True)
+    return path
+
+
+@probe(logins.DISABLED_ENTITY_DELETION)
+def prepare_disabled_entity_deletion(source):
+    source.post("sys/auth/disabled", type="userpass")
+    return lambda server: describe_status(
+        server.status("DELETE", disable_new_user(server, "disabled", uuid.uuid4().hex))
+    )
+
+
+@probe(logins.DISABLED_ENTITY_ALIAS, "identity/blocked-users")
+def prepare_disabled_entity_alias(source):
+    source.post("sys/auth/unaliased", type="userpass")
+
+    def observe(server):
+        name = uuid.uuid4().hex
+        (alias,) = server.get(disable_new_user(server, "unaliased", name))["aliases"]
+        assert server.status("DELETE", f"identity/entity-alias/id/{alias['id']}") == 200
+        return observe_post(f"auth/unaliased/login/{name}", password="old")(server)
 
     return observe
 
@@ -149,6 +199,29 @@ def prepare_provider_config_key(source):
     key = jwk.ECKey.generate_key().as_pem(private=False).decode()
     settings = {"provider": "azure", "fetch_group": True}
     return observe_post("auth/misspelled/config", jwt_validation_pubkeys=key, provider_config=settings)
+
+
+@probe(logins.UNBOUND_SHARED_ISSUER_ROLE)
+def prepare_unbound_shared_issuer_role(source):
+    source.post("sys/auth/shared-issuer", type="jwt")
+    key = jwk.ECKey.generate_key().as_pem(private=False).decode()
+    issuer = "https://token.actions.githubusercontent.com"  # only compared, because the mount has its own key
+    source.post("auth/shared-issuer/config", jwt_validation_pubkeys=key, bound_issuer=issuer)
+    return observe_post("auth/shared-issuer/role/a", role_type="jwt", user_claim="sub", bound_audiences="a")
+
+
+@probe(logins.CERT_REVOKED_BY_PKI_MOUNT, "auth/cert-revoked/crls")
+def prepare_cert_revoked_by_pki_mount(source):
+    source.post("sys/mounts/pki-logins", type="pki")
+    root = source.post("pki-logins/root/generate/internal", common_name="Root", key_type="ec", ttl="100h")["data"]
+    source.post("pki-logins/roles/a", allow_any_name=True, key_type="ec", ttl="10h")
+    source.post("sys/auth/cert-revoked", type="cert")
+    source.post("auth/cert-revoked/certs/a", certificate=root["certificate"])
+    leaf = source.post("pki-logins/issue/a", common_name="a.test")["data"]
+    issued = SimpleNamespace(pem=leaf["certificate"] + "\n", key_pem=leaf["private_key"])
+    source.with_certificate(issued).post("auth/cert-revoked/login")
+    source.post("pki-logins/revoke", serial_number=leaf["serial_number"])
+    return lambda server: observe_post("auth/cert-revoked/login")(server.with_certificate(issued))
 
 
 def enable_cert(source, mount):

@@ -4,7 +4,9 @@ from typing import Final
 
 from strongroom_node.backup.lineage import PREFIX as LINEAGE_PREFIX
 from strongroom_node.core.ceremonies.stored_keys import KEY_RECORD_PATHS
+from strongroom_node.differences.logins import DISABLED_ENTITY_ALIAS
 from strongroom_node.handback.context import Handback, HandbackNamespace
+from strongroom_node.identity.keys import BLOCKED_USER
 from strongroom_node.takeover.items import RecordRange
 from strongroom_node.takeover.keyring import KEYRING_KEY
 from strongroom_node.takeover.records import Outcome
@@ -12,11 +14,13 @@ from strongroom_storage.scope import CHANGE_MARKER_PREFIX
 
 UNKNOWN_RECORD_REASON: Final = "unrecognized storage record"
 
+_BLOCKED_USERS: Final = DISABLED_ENTITY_ALIAS.handback
 _UNSUPPORTED_FEATURES: Final = (
     ("core/backup/", "sys/rekey/backup", "the encrypted backup of key shares cannot return"),
     ("core/config/site", "sys/replication", "replication cannot return"),
     ("core/raft/snapshot-auto/", "sys/storage/raft/snapshot-auto/", "snapshot schedules cannot return"),
     ("external-keys/", "sys/external-keys/", "external keys cannot return"),
+    (f"identity/{BLOCKED_USER}", f"identity/{_BLOCKED_USERS.path}", _BLOCKED_USERS.reason),
     ("sync/", "sys/sync/", "secret sync cannot return; the copies at its destinations stay"),
     ("sys/control-group/config", "sys/config/control-group", "control groups cannot return"),
     ("webhooks/config/", "sys/events/webhooks/", "webhooks cannot return"),

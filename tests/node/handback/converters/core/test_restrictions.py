@@ -142,3 +142,14 @@ async def test_external_ca_mount_is_omitted_with_its_account_order_and_tasks(nod
         await node.request("update", "public/role/web/new-order", identifiers=[NAME])
         returned = await hand_back_node(node, tmp_path)
     assert returned.omitted == {"public/": "the type pki-external-ca cannot return"}
+
+
+async def test_user_whose_disabled_entity_has_lost_its_alias_needs_consent(node, tmp_path):
+    await node.request("update", "sys/auth/local", type="userpass")
+    await node.request("update", "auth/local/users/ann", password="correct-horse")
+    auth = (await node.request("update", "auth/local/login/ann", password="correct-horse")).auth
+    await node.request("update", f"identity/entity/id/{auth.entity_id}", disabled=True)
+    (alias_id,) = (await node.request("list", "identity/entity-alias/id/")).data["keys"]
+    await node.request("delete", f"identity/entity-alias/id/{alias_id}")
+    returned = await hand_back_node(node, tmp_path)
+    assert "can log in" in returned.omitted["identity/blocked-users"]
