@@ -222,6 +222,14 @@ def test_denial_that_can_mean_the_paths_of_an_overlapping_grant_is_a_mistake(gra
     assert list_mistakes(rule(grant, "read") + rule(denial, "deny"))
 
 
+def test_rule_for_other_paths_does_not_settle_an_overlap():
+    assert list_mistakes(rule("kv/a/*", "read") + rule(PROD, "deny") + rule("kv/a/dev/*", "deny"))
+
+
+def test_star_before_the_last_segment_is_a_name_in_an_intersection():
+    assert intersect_patterns("a*/+", "+/prod") == ("a*/prod", True)
+
+
 @pytest.mark.parametrize("restriction", [MFA, NO_TTL])
 def test_condition_or_constraint_that_loses_to_an_overlapping_grant_is_a_mistake(restriction):
     (mistake,) = list_mistakes(rule("kv/a/*", "update") + rule(PROD, "update", restriction))
@@ -235,6 +243,7 @@ def test_condition_or_constraint_that_loses_to_an_overlapping_grant_is_a_mistake
         rule("kv/*", "read") + rule(PROD, "deny"),
         rule("kv/a/prod/public/*", "read") + rule(PROD, "deny"),
         rule("kv/+/db", "read") + rule(PROD, "deny"),
+        rule("kv/a/*", "read") + rule(PROD, "update"),
         rule("+/a/*", "read") + rule(PROD, "deny"),
         rule("kv/a/*", "read") + rule("kv/a/*", "deny") + rule(PROD, "deny"),
         rule("kv/a/*", "read") + rule("kv/a/p*", "deny") + rule(PROD, "deny"),

@@ -554,6 +554,29 @@ async def test_alias_is_removed_ten_minutes_after_the_last_deletion(logins, pref
     assert await count_aliases(logins, path) == 0
 
 
+async def test_new_user_without_a_deleted_namesake_gets_no_warning(logins):
+    assert not await logins.write(RECORDS["user"] + "a", password=PASSWORD)
+
+
+@pytest.mark.parametrize("deleted", ["entity", "alias"])
+async def test_removal_of_an_alias_that_is_gone_succeeds(logins, deleted):
+    path = await delete_user_with_entity(logins)
+    (alias,) = (await logins.node.request("read", path)).data["aliases"]
+    await logins.node.request("delete", path if deleted == "entity" else f"identity/entity-alias/id/{alias['id']}")
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
+    assert not [key for key in list_keys(logins.node) if alias["id"] in key]
+
+
+async def test_alias_stays_if_its_entity_was_disabled_when_the_user_was_deleted(logins):
+    await logins.create("user")
+    path = f"identity/entity/id/{(await logins.authenticate('user')).entity_id}"
+    await logins.write(path, disabled=True)
+    await logins.delete("user")
+    await logins.write(path, disabled=False)
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
+    assert await count_aliases(logins, path) == 1
+
+
 @pytest.mark.parametrize("change", ["entity is disabled", "alias is written", "older node creates the user"])
 async def test_alias_of_a_deleted_user_stays_if_it_is_needed_again(logins, monkeypatch, change):
     path = await delete_user_with_entity(logins)

@@ -6,7 +6,7 @@ import pytest
 from support.harness.clients.scim import GROUP, USER, describe_failure, register_provider
 from support.harness.namespaces import create_namespaces
 
-from strongroom_node.engines.identity import imported
+from strongroom_node.engines.identity import entity, imported
 from strongroom_node.engines.identity.scim import clients, groups, resources
 from strongroom_node.identity import groups as identity_groups
 from strongroom_node.identity import scim
@@ -173,6 +173,13 @@ async def test_user_shows_and_leaves_only_the_groups_of_its_client(okta, node):
     assert [group["value"] for group in (await okta.get(f"Users/{user_id}"))["groups"]] == [own_id]
     await okta.send("DELETE", f"Users/{user_id}")
     assert (await read(node, f"entity/id/{user_id}"))["group_ids"] == [other_id]
+
+
+async def test_batch_with_a_provisioned_user_deletes_no_entity(okta, node, monkeypatch):
+    monkeypatch.setattr(entity, "_DELETE_BATCH_SIZE", 1)
+    ids = [await create(node, "entity", name="other"), await okta.create_user("ann")]
+    await node.expect_error("update", "identity/entity/batch-delete", entity_ids=ids)
+    assert (await read(node, "entity/name/other"))["id"] == ids[0]
 
 
 async def test_administrator_cannot_change_what_the_client_manages(okta, node):

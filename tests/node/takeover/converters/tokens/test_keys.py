@@ -56,6 +56,18 @@ async def test_batch_token_is_rejected_unless_the_source_vault_could_have_issued
         assert (tokens.lookup(accepted[0]), tenant_tokens.lookup(in_tenant)) == (None, None)
 
 
+async def test_batch_token_of_the_source_ends_with_its_user(tmp_path):
+    storage = SourceStorage()
+    tokens = [
+        build_batch_token(storage, {5: f"auth/userpass/login/{name}", 6: {1: "username", 2: name}}) for name in "ab"
+    ]
+    async with taken_over(storage, tmp_path) as node:
+        await node.request("update", "sys/auth/userpass", type="userpass")
+        await node.request("update", "auth/userpass/users/a", password="correct-horse")
+        await node.request("delete", "auth/userpass/users/a")
+        assert [node.core.components.tokens.lookup(token) is not None for token in tokens] == [False, True]
+
+
 async def test_batch_token_of_the_source_does_not_return_with_its_namespace_from_the_trash(tmp_path):
     storage = SourceStorage()
     tenant = storage.namespace("tenant")
