@@ -364,6 +364,16 @@ async def test_revoking_the_parent_of_a_deleted_token_roles_token_revokes_its_le
     assert logins.accounts.existing == set(leases if route == "revoke-orphan" else leases[1:])
 
 
+async def test_deleted_token_role_keeps_the_lease_of_a_token_whose_parent_is_in_an_ancestor_namespace(logins):
+    path = "team/" + RECORDS["token role"] + "a"
+    await logins.write(path, allowed_policies="all")
+    token = await logins.create_token("root", "team/auth/token/create/a")
+    lease = await logins.lease(token, "team/")
+    await logins.node.request("delete", path)
+    await logins.run_due_work()
+    assert (logins.list_tombstones(), logins.accounts.existing) == ([], {lease})
+
+
 async def test_revoking_a_path_in_a_namespace_keeps_the_leases_of_a_deleted_role_of_its_ancestor(logins):
     token = await logins.issue("role")
     owners = (token, await logins.create_token(token, "team/auth/token/create"))
