@@ -232,6 +232,14 @@ async def test_administrator_whom_the_snapshots_group_lacks_keeps_their_policies
     )
 
 
+async def test_operator_who_is_disabled_during_a_restore_does_not_complete_it(node, monkeypatch):
+    archive, token = await promote_after_snapshot(node)
+    path = "identity/entity/id/" + node.core.components.tokens.lookup(token).entity_id
+    run_before(monkeypatch, amendment.Amendment, "apply", lambda: node.write(path, disabled=True))
+    with pytest.raises(BadRequest, match="your token could not undo the restore"):
+        await node.restore(archive, token=token)
+
+
 @pytest.mark.parametrize("cause", ["older policy", "batch token"])
 async def test_restore_that_would_lock_its_operator_out_is_rejected_and_revokes_nothing(node, accounts, cause):
     if cause == "older policy":

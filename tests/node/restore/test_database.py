@@ -183,3 +183,11 @@ async def test_canceled_root_rotation_stays_canceled_when_a_role_of_the_same_nam
     await node.restore(archive)
     system = node.core.components.router.find("db/").engine.system
     assert [system.get_task(kind, "pg") is not None for kind in ("rotate-root", "rotate-role")] == [False, True]
+
+
+async def test_deleted_connection_returns_with_its_root_rotation(node):
+    await connect(node, rotation_period="24h")
+    archive = await node.save()
+    await node.delete("db/config/pg")
+    await node.restore(archive)
+    assert node.core.components.router.find("db/").engine.system.get_task("rotate-root", "pg") is not None
