@@ -11,6 +11,7 @@ from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
+from strongroom_cluster.write_tracker import wait_for_seen_writes
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.expiration.revocation import LeaseRevoker, OnDeleted, SecretRevoker
 from strongroom_node.lease_index.index import DETACHED_INDEX, LeaseIndex
@@ -225,6 +226,7 @@ class LeaseStore:
 
     async def expire_detached_leases(self, directory: str) -> None:
         """Expire the leases of a directory of `DETACHED_INDEX`, which outlive the tokens of a deleted role."""
+        await wait_for_seen_writes()  # the caller may have found a token removed by a write that is not applied yet
         prefix = f"{DETACHED_INDEX}/{directory}"
         async for names in iter_key_pages(self._view, prefix, FOREGROUND_DELAY_FACTOR):
             await self.schedule_revocation(*((self._view.get(prefix + name) or b"").decode() for name in names))
