@@ -349,6 +349,31 @@ async def test_revoking_a_token_between_a_deleted_role_and_a_lease_revokes_the_l
     assert logins.accounts.existing == set(leases[:depth])
 
 
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize("route", ["revoke", "revoke-accessor", "revoke-orphan"])
+async def test_revoking_the_parent_of_a_deleted_token_roles_token_revokes_its_lease(logins, prefix, route):
+    await logins.write(prefix + RECORDS["token role"] + "a", allowed_policies="all")
+    parents = [(await logins.write(prefix + "auth/token/create", policies=["all"])).auth for _ in range(2)]
+    tokens = [await logins.create_token(each.client_token, prefix + "auth/token/create/a") for each in parents]
+    leases = [await logins.lease(token, prefix) for token in tokens]
+    await logins.node.request("delete", prefix + RECORDS["token role"] + "a")
+    await logins.run_due_work()
+    field = {"accessor": parents[0].accessor} if route == "revoke-accessor" else {"token": parents[0].client_token}
+    await logins.node.request("update", f"{prefix}auth/token/{route}", "root", field)
+    await logins.run_due_work()
+    assert logins.accounts.existing == set(leases if route == "revoke-orphan" else leases[1:])
+
+
+async def test_deleted_token_role_keeps_the_lease_of_a_token_whose_parent_is_in_an_ancestor_namespace(logins):
+    path = "team/" + RECORDS["token role"] + "a"
+    await logins.write(path, allowed_policies="all")
+    token = await logins.create_token("root", "team/auth/token/create/a")
+    lease = await logins.lease(token, "team/")
+    await logins.node.request("delete", path)
+    await logins.run_due_work()
+    assert (logins.list_tombstones(), logins.accounts.existing) == ([], {lease})
+
+
 async def test_revoking_a_path_in_a_namespace_keeps_the_leases_of_a_deleted_role_of_its_ancestor(logins):
     token = await logins.issue("role")
     owners = (token, await logins.create_token(token, "team/auth/token/create"))
@@ -537,6 +562,29 @@ async def test_alias_is_removed_ten_minutes_after_the_last_deletion(logins, pref
     assert await count_aliases(logins, path) == 1
     await logins.run_due_work(1)
     assert await count_aliases(logins, path) == 0
+
+
+async def test_new_user_without_a_deleted_namesake_gets_no_warning(logins):
+    assert not await logins.write(RECORDS["user"] + "a", password=PASSWORD)
+
+
+@pytest.mark.parametrize("deleted", ["entity", "alias"])
+async def test_removal_of_an_alias_that_is_gone_succeeds(logins, deleted):
+    path = await delete_user_with_entity(logins)
+    (alias,) = (await logins.node.request("read", path)).data["aliases"]
+    await logins.node.request("delete", path if deleted == "entity" else f"identity/entity-alias/id/{alias['id']}")
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
+    assert not [key for key in list_keys(logins.node) if alias["id"] in key]
+
+
+async def test_alias_stays_if_its_entity_was_disabled_when_the_user_was_deleted(logins):
+    await logins.create("user")
+    path = f"identity/entity/id/{(await logins.authenticate('user')).entity_id}"
+    await logins.write(path, disabled=True)
+    await logins.delete("user")
+    await logins.write(path, disabled=False)
+    await logins.run_due_work(ALIAS_RETENTION_SECONDS)
+    assert await count_aliases(logins, path) == 1
 
 
 @pytest.mark.parametrize("change", ["entity is disabled", "alias is written", "older node creates the user"])
