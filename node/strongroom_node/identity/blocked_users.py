@@ -8,6 +8,7 @@ alias again, or the user is deleted. Each function runs in one transaction over 
 from strongroom_node.identity import keys
 from strongroom_node.identity.records import Alias
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 
 def put(tx: Transaction, alias: Alias) -> None:
@@ -15,9 +16,9 @@ def put(tx: Transaction, alias: Alias) -> None:
     tx.put(_build_key(alias.mount_accessor, alias.name), alias.owner.encode())
 
 
-def find_entity_id(tx: Transaction, accessor: str, name: str) -> str:
+def find_entity_id(source: StorageView | Transaction, accessor: str, name: str) -> str:
     """Return the ID of a blocked user's former entity, which may be deleted, or an empty string for any other user."""
-    return (tx.get(_build_key(accessor, name)) or b"").decode()
+    return (source.get(_build_key(accessor, name)) or b"").decode()
 
 
 def delete(tx: Transaction, accessor: str, name: str) -> None:

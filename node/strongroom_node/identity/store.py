@@ -345,9 +345,13 @@ class IdentityStore:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(updated_alias, updated=now), now)
 
+    def is_user_blocked(self, source: StorageView | Transaction, mount: Mount, name: str) -> bool:
+        """Return whether a user without an alias has lost it from an entity that is still disabled, or deleted."""
+        entity_id = blocked_users.find_entity_id(source, mount.accessor, name)
+        return bool(entity_id) and not self.is_active(entity_id)
+
     def _require_unblocked_user(self, tx: Transaction, mount: Mount, name: str) -> None:
-        entity_id = blocked_users.find_entity_id(tx, mount.accessor, name)
-        if entity_id and not self.is_active(entity_id):
+        if self.is_user_blocked(tx, mount, name):
             note_failure(
                 "The credential is valid, but the user's entity was disabled when it lost its alias.",
                 "Create an alias for the user, or delete the user and create it again.",

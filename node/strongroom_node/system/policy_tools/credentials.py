@@ -113,9 +113,9 @@ class CredentialIndex:
     mapped_policies: defaultdict[str, frozenset[str]] = field(default_factory=lambda: defaultdict(frozenset))
     """The policies of all group mappings, by mount path."""
     tokens: defaultdict[str, list[TokenEntry]] = field(default_factory=lambda: defaultdict(list))
-    """By the ID of their entity. One token stands for all that are like it, even if it ends during a report."""
+    """By the ID of their entity. One token represents all that are like it, even if it ends during a report."""
     loose_tokens: list[tuple[str, TokenEntry | None]] = field(default_factory=list)
-    """The sorted keys of the tokens without an entity, each with its entry if that stands for others too."""
+    """The sorted keys of the tokens without an entity, each with its entry if that represents others too."""
 
     def __len__(self) -> int:
         """Return the size, in entries of the table that `ScanScheduler` caches."""
@@ -171,7 +171,11 @@ class CredentialIndex:
     def list_first_logins(self, components: Components, user: PolicyHolder) -> list[Credential]:
         """Return the logins of a user that has no entity yet."""
         route = _find_login_route(components, components.mounts.get(user.mount_path), user.name)
-        return [] if route is None else list(self._iter_own_logins(components, route, None, user.name, {}))
+        if route is None:
+            return []
+        is_blocked = components.identity.is_user_blocked(components.identity.view, route.mount, user.name)
+        logins = self._iter_own_logins(components, route, None, user.name, {})
+        return [login._replace(caveat=Caveat.DISABLED) if is_blocked else login for login in logins]
 
     def _iter_own_logins(
         self, components: Components, route: Route, entity: Entity | None, alias_name: str, metadata: Mapping[str, str]

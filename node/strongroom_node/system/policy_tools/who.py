@@ -212,9 +212,7 @@ class _HolderFinder:
         self._policies = policies
         self._granting_policies = frozenset(granting_policies)
         self._restricting_policies = frozenset(
-            name
-            for name, policy in policies.items()
-            if any(rule.is_restriction or rule.has_constraints for rule in policy.rules)
+            name for name, policy in policies.items() if any(rule.is_limiting for rule in policy.rules)
         )
         self._totals: dict[Actor | Owner, Total] | None = None
         self.visible_count = 0

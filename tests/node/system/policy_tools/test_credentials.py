@@ -283,3 +283,34 @@ async def test_templated_deny_may_apply_to_a_user_without_an_entity(node):
     await node.request("update", "auth/userpass/users/ann", password="p", token_policies=["pay", "not-own"])
     (holder,) = (await node.request("update", "sys/who", path=SECRET)).data["holders"]
     assert holder["access"] == "templated"
+
+
+async def test_user_whose_disabled_entity_has_lost_its_alias_is_disabled(node):
+    entity = f"identity/entity/id/{(await log_in_user(node, 'pay')).entity_id}"
+    await node.request("update", entity, disabled=True)
+    (alias,) = (await node.request("read", entity)).data["aliases"]
+    await node.request("delete", f"identity/entity-alias/id/{alias['id']}")
+    assert await list_verdicts(node, "ann") == [("disabled", "auth/userpass/users/ann")]
+
+
+async def test_template_gives_no_row_to_an_entity_that_it_does_not_match_or_to_a_token_without_one(node):
+    await node.policy("own", rule("secret/data/{{identity.entity.name}}/*", "read"))
+    await create_person(node, "ann", "own")
+    await node.token("own", display_name="job")
+    assert await list_verdicts(node, "ann") == await list_verdicts(node, "token-job") == []
+
+
+async def test_wrapping_token_has_no_row(node):
+    await node.request("update", "sys/wrapping/wrap", "root", {"value": "x"}, wrap=60)
+    assert select_columns(await fetch_review(node, "cubbyhole/"), "policy", kind="token") == [("root",)]
+
+
+async def test_record_of_an_ancestors_token_has_no_row(node):
+    await create_namespaces(node, "a")
+    await node.policy("guest", rule("a/auth/token/create", "update", "sudo"))
+    await node.request(
+        "update", "a/auth/token/create", await node.token("guest"), policies=["default"], display_name="child"
+    )
+    assert set(select_columns(await fetch_review(node, "cubbyhole/", prefix="a/"), "identity", kind="token")) == {
+        ("token-child",)
+    }

@@ -108,7 +108,7 @@ class FolderAccess:
         """Return whether one of these policies could take access below the folder from a token."""
         if names not in self._has_restrictions:
             rules = await self.list_rules(names)
-            self._has_restrictions[names] = any(rule.is_restriction or rule.has_constraints for _, _, rule in rules)
+            self._has_restrictions[names] = any(rule.is_limiting for _, _, rule in rules)
         return self._has_restrictions[names]
 
     async def decide_token_roles(

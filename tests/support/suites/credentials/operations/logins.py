@@ -121,6 +121,30 @@ async def enable_entity(world, entity):
     world.enabled_again.add(entity)
 
 
+@operation(
+    "userpass",
+    3,
+    alias=select("alias", where=lambda item: item.exists and item.needs.exists and item.needs.is_suspended),
+    when=lambda world, alias: (
+        world.model.find(alias.parent, "user", alias.name) and alias.needs not in world.unpredictable
+    ),
+)
+async def remove_alias_for_a_moment(world, alias):
+    """Delete the alias of a disabled entity, which must not readmit its user."""
+    directory = f"{alias.parent.parent.path}identity/"
+    (stored,) = [
+        x for x in (await world.read(alias.needs.path))["aliases"] if x["mount_accessor"] == alias.parent.value
+    ]
+    await world.delete(f"{directory}entity-alias/id/{stored['id']}")
+    if world.review:
+        await world.review.check()
+    await world.compare(is_complete=True)
+    await world.write(
+        f"{directory}entity-alias", **{key: stored[key] for key in ("name", "mount_accessor", "canonical_id")}
+    )
+    world.model.cases["disabled entity loses its alias"] += 1
+
+
 def has_specified_fate(world: World, entity: Item) -> bool:
     """Exclude two deletions, after which the manual does not say what returns with an auth method.
 
