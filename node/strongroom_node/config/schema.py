@@ -191,7 +191,7 @@ class ServerConfig:
     snapshot_dirs: tuple[str, ...] = setting(values.read_strings, ())
     """Directories allowed for automated snapshots, in addition to `snapshots` in the storage directory."""
     undo_window: float = setting(values.read_duration, UNDO_WINDOW_SECONDS_DEFAULT)
-    """How long a deleted KV v2 secret, mount or namespace stays in the trash; 0 erases it at once."""
+    """How long a deleted KV v2 secret, transit key, mount or namespace stays in the trash; 0 erases it at once."""
     unsafe_cross_namespace_identity: bool = setting(values.read_boolean, default=False)
     unsafe_relative_paths: bool = setting(values.read_boolean, default=False)
     allow_unauthenticated_workflows: bool = setting(values.read_boolean, default=False)

@@ -1,6 +1,7 @@
 """Enables, tunes, moves, disables and restores mounts."""
 
 import asyncio
+import math
 from collections import OrderedDict
 from contextlib import suppress
 from typing import Any
@@ -11,7 +12,7 @@ import structlog
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.trash import TrashedMount
-from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, RequestError
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, RequestError, TooManyRequests
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 
@@ -64,7 +65,7 @@ class MountManager:
         await self._components.mounts.replace(before, after)
         self._components.router.refresh()
 
-    async def disable(self, mount: Mount, undo_window_seconds: float = 0.0) -> None:
+    async def disable(self, mount: Mount, undo_window_seconds: float = 0.0, deleted_by: str = "") -> None:
         """Taint a mount, revoke its leases, and move it to the trash. Without `undo_window_seconds`, erase it there.
 
         If a revocation fails, the mount serves again. After an interruption, it stays tainted until the call is
@@ -76,13 +77,13 @@ class MountManager:
             current_mount = components.mounts.get_by_accessor(mount.accessor)
             if current_mount is None or current_mount.path != mount.path:
                 return  # the call that held the lock has disabled or moved it
-            entry = await self._move_to_trash(current_mount, undo_window_seconds)
+            entry = await self._move_to_trash(current_mount, undo_window_seconds, deleted_by)
         components.router.refresh()
         _log.info("unmounted", path=mount.path, type=mount.type)
         if not entry.expires_at:
-            await components.mounts.trash.erase(entry)
+            await self.erase(entry)
 
-    async def _move_to_trash(self, mount: Mount, undo_window_seconds: float) -> TrashedMount:
+    async def _move_to_trash(self, mount: Mount, undo_window_seconds: float, deleted_by: str) -> TrashedMount:
         components = self._components
         tainted_mount = await self._taint_mount(mount)
         try:
@@ -104,20 +105,60 @@ class MountManager:
             mount=msgspec.structs.replace(mount, tainted=False),
             disabled_at=now,
             expires_at=now + undo_window_seconds if undo_window_seconds > 0 else 0.0,
+            deleted_by=deleted_by,
         )
         await components.mounts.move_to_trash(tainted_mount, entry)
         return entry
 
     async def restore(self, entry: TrashedMount, target: str) -> None:
-        """Serve a mount of the trash at a free path. An auth method stays tainted until it has its aliases again."""
+        """Serve a mount of the trash at a free path.
+
+        An auth method gets its aliases back first, so that it never serves a login without them. After an interruption,
+        it is still in the trash, and the call can be repeated.
+        """
         components = self._components
-        mount = msgspec.structs.replace(entry.mount, path=target, tainted=entry.mount.is_auth)
+        mount = msgspec.structs.replace(entry.mount, path=target)
         async with self._locks.setdefault(mount.accessor, asyncio.Lock()):
-            await components.mounts.restore(entry, mount)
-            if mount.tainted:
-                await self._untaint_mount(mount, target)
+            try:
+                if mount.is_auth and components.mounts.trash.is_unchanged(entry):
+                    await components.identity.restore_mount_aliases(mount)
+                await components.mounts.restore(entry, mount)
+            except BadRequest, TooManyRequests:
+                await self._delete_stray_aliases(entry)
+                raise
         await components.sync.enqueue_mount(mount.accessor)
         _log.info("mount restored", path=target, type=mount.type)
+
+    async def erase(self, entry: TrashedMount) -> None:
+        """Erase a mount of the trash, and withdraw its share links. Raises BadRequest if it has left the trash."""
+        components = self._components
+        accessor = entry.mount.accessor
+        async with self._locks.setdefault(accessor, asyncio.Lock()):
+            if components.mounts.trash.is_unchanged(entry):  # otherwise it may serve again
+                await self._delete_stray_aliases(entry)
+                await components.wrapping.withdraw_mount_shares(accessor, lambda _path, _time: True)
+            await components.mounts.trash.erase(entry)
+
+    async def erase_expired(self) -> float:
+        """Erase the expired entries of the trash, and return the next expiry; infinity if there is none."""
+        trash = self._components.mounts.trash
+        for entry in trash.list_entries():
+            if entry.expires_at <= self._components.now():
+                await self.erase(entry)
+        return min((entry.expires_at for entry in trash.list_entries()), default=math.inf)
+
+    async def _delete_stray_aliases(self, entry: TrashedMount) -> None:
+        """Delete the aliases that an incomplete restore has returned, unless the entry has left the trash."""
+        if entry.mount.is_auth and self._components.mounts.trash.is_unchanged(entry):
+            await self._components.identity.delete_mount_aliases(entry.mount)
+
+    async def cancel_interrupted_changes(self) -> None:
+        """Serve the mounts again that were being disabled or moved when their namespace was deleted."""
+        mounts = self._components.mounts
+        for accessor in [mount.accessor for mount in mounts.all().values() if mount.tainted]:
+            async with self._locks.setdefault(accessor, asyncio.Lock()):
+                if (mount := mounts.get_by_accessor(accessor)) is not None and mount.tainted:
+                    await self._untaint_mount(mount, mount.path)
 
     async def move(self, mount: Mount, target: str, migration_id: str, *, requester: Namespace | None = None) -> None:
         """Taint a mount, revoke the leases of its old path, and serve it at the new path. Its data is not moved.

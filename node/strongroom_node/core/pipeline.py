@@ -1,6 +1,7 @@
 """The request pipeline: an ordered list of named steps, none of which calls an earlier one."""
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Protocol
 
 from msgspec.structs import replace
@@ -422,16 +423,20 @@ class Pipeline:
         if not route.type.built_in_mount_only:
             filter_response_headers(response, route)
         if response.login is not None:
-            await self._logins.complete_login(request, route, response)
+            await self._run_write(request, partial(self._logins.complete_login, request, route, response))
         if response.secret is not None and not response.secret.lease_id:
             raise Internal("an engine returned a secret without a lease")
         has_no_envelope = response.raw is not None or response.stream is not None
         if (request.wrap_ttl or response.wrap_ttl) and response.wrap_info is None and not has_no_envelope:
             if response.auth is None and not _may_create_wrapping_token(request):
                 raise PermissionDenied  # otherwise anyone could fill the store with tokens of any TTL
-            info = await components.wrapping.wrap(request, response)
+            info = await self._run_write(request, partial(components.wrapping.wrap, request, response))
             return Response(wrap_info=info, warnings=response.warnings)
         return response
+
+    def _run_write[T](self, _request: Request, write: Callable[[], Awaitable[T]], /) -> Awaitable[T]:
+        """Run a step that may store data. Non-root namespaces override this to make room at their byte limit."""
+        return write()
 
 
 def _counts_as_token_use(request: Request) -> bool:

@@ -3,6 +3,7 @@
 See docs/design/audit-and-tools.md#share-links.
 """
 
+from collections.abc import Iterator
 from typing import Final
 
 import msgspec
@@ -18,6 +19,8 @@ OPEN_SHARES_MAX: Final = 200
 
 PRUNE_ENTRIES_MAX: Final = 8
 """How many expired entries a new link deletes. More than one, so that the index shrinks after a burst."""
+
+_PAGE_ENTRIES: Final = 256
 
 
 class Share(msgspec.Struct, frozen=True):
@@ -53,6 +56,13 @@ class ShareIndex:
     def list_token_keys(self, sender: str) -> list[str]:
         """Return the storage keys of a sender's link tokens."""
         return self._view.list_page(f"sender/{sender}/")
+
+    def iter_token_keys(self) -> Iterator[str]:
+        """Yield the storage keys of all link tokens."""
+        after = ""
+        while names := self._view.list_page("expiry/", after, _PAGE_ENTRIES):
+            yield from (name.partition("-")[2] for name in names)
+            after = names[-1]
 
     def add(self, tx: Transaction, sender: str, entry: TokenEntry) -> None:
         """Add a new token, and delete some entries that had expired when it was created."""

@@ -22,7 +22,7 @@ KV_NAMES: Final = Difference(
     is_tested=False,
 )
 TRASH: Final = Difference(
-    request="Delete a KV v2 secret's metadata, a mount or a namespace",
+    request="Delete a KV v2 secret's metadata, a transit key, a mount or a namespace",
     strongroom="Restorable: it stays in the trash for 72 hours, and the response has a warning",
     vault="Erased",
     openbao="Erased",

@@ -33,6 +33,7 @@ from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sync import store as sync_store
@@ -114,6 +115,16 @@ class Descendants:
     def get_usage(self, record: NamespaceRecord) -> Usage:
         """Return the usage of a namespace together with its descendants."""
         return self._tree.ledger.get(record.id).usage
+
+    def get_pending_usage(self, record: NamespaceRecord) -> Usage:
+        """Return the result of `get_usage` with the writes in flight, which the limits count too."""
+        with self._store.transaction() as tx:
+            return self._tree.ledger.get(record.id, tx).usage
+
+    def is_serving(self, namespace_id: str) -> bool:
+        """Return whether a descendant exists, is not being deleted, and is under no lock."""
+        lineage = self._store.find_by_id(namespace_id)
+        return lineage is not None and not lineage.is_tainted and not lineage.locked_path
 
     async def sum_usage(self) -> Usage:
         """Return the usage of this namespace's subtree. The root namespace's own data is not counted."""
@@ -297,7 +308,7 @@ class Descendants:
 
     # --- deleting
 
-    async def delete(self, name: str, depth: int, *, force: bool) -> float | None:
+    async def delete(self, name: str, depth: int, *, force: bool, deleted_by: str = "") -> float | None:
         """Start deleting a child, and wait briefly. Return its undo window in seconds, or None if it does not exist.
 
         `depth` is the depth of the namespace whose policy allows the request. Raises BadRequest or ClusterOnHold.
@@ -320,6 +331,7 @@ class Descendants:
             if not record.tainted:  # otherwise it may be half erased already
                 self._tree.trash.set_window(tx, record, self._tree.node.config.undo_window)
                 revoke_batch_tokens(tx, self._store.create_scope(record.id))
+                record = replace(record, deleted_by=deleted_by)
             window_seconds = self._tree.trash.get_window(tx, record)
             self._store.put(tx, replace(record, tainted=True, is_forced=record.is_forced or force))
             self._tree.ledger.set_due(tx, record.id, WorkKind.LEASES, DUE_IMMEDIATELY)
@@ -337,6 +349,13 @@ class Descendants:
         async for entry in self._tree.trash.iter_children(self._namespace.id if parent is None else parent.id):
             if entry.expires_at > self._tree.node.now():
                 yield entry
+
+    def iter_trashed_mounts(self, entry: TrashedNamespace) -> Iterator[tuple[Mount, StorageView]]:
+        """Yield the enabled and the disabled mounts of a deleted descendant, each with its storage."""
+        scope = self._store.create_scope(entry.record.id)
+        table = MountTable(scope, self._tree.root.components.mounts.default_limits)
+        for mount in (*table.all().values(), *(each.mount for each in table.trash.list_entries())):
+            yield mount, scope.view(mount.storage_prefix)
 
     def list_trashed_namesakes(self, name: str) -> list[TrashedNamespace]:
         """Return the restorable children that had a name, the latest first. A tainted one is on its way there."""
@@ -357,12 +376,16 @@ class Descendants:
             raise BadRequest(f'the namespace "{entry.record.path}" can be restored once its leases are revoked')
         with self._store.transaction() as tx:
             if self._store.get_child(self._namespace.id, name, tx) is not None:
-                raise BadRequest(f'the namespace "{path}" exists; restore the deleted one under another name with "to"')
+                raise BadRequest(
+                    f'the namespace "{path}" exists; restore the deleted one under another name with -to (API: "to")'
+                )
             self._require_room_for_child(tx, name)
             if dry_run:
                 return
             self._tree.trash.restore(tx, entry, path)
         await tx.commit()
+        with write_as_server(), self._tree.keep_open(entry.record.id) as runtime:
+            await runtime.mount_manager.cancel_interrupted_changes()
         _log.info("namespace restored", path=path, id=entry.record.id)
 
     async def require_erasable(self, record: NamespaceRecord, depth: int) -> None:

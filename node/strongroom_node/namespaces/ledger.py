@@ -7,6 +7,7 @@ two due times.
 """
 
 import math
+import shlex
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -81,6 +82,34 @@ class DueWork(NamedTuple):
     key: str
 
 
+class ExceededByteLimit(NamedTuple):
+    """A namespace whose `max_bytes` a write exceeds, and the highest usage at which that write would fit."""
+
+    record: NamespaceRecord
+    size_max: int
+
+
+class ByteLimitExceeded(TooManyRequests):
+    """A write exceeds `max_bytes`, and no other limit. `limits` has the innermost namespace first."""
+
+    def __init__(self, limits: list[ExceededByteLimit]) -> None:
+        self.limits = sorted(limits, key=lambda each: -len(each.record.ancestors))
+        super().__init__(_describe_byte_limit(self.limits[0].record, self.limits[0].record.path))
+
+    def with_remedy(self, record: NamespaceRecord, trash_path: str) -> TooManyRequests:
+        """Return the final error for one of the limits, which names the namespace whose trash to erase."""
+        return TooManyRequests(_describe_byte_limit(record, trash_path))
+
+
+def _describe_byte_limit(record: NamespaceRecord, trash_path: str) -> str:
+    limit = 0 if record.limits is None else record.limits.max_bytes
+    command = f"strongroom trash erase -namespace={shlex.quote(trash_path.removesuffix('/'))} -older-than=1h"
+    return (
+        f'namespace quota exceeded: max_bytes of "{record.path}" is {limit}; deleted data counts until it is erased '
+        f'from sys/trash: "{command}" prints a plan for that, and takes another age or a -prefix'
+    )
+
+
 _encode: Final = msgspec.msgpack.Encoder().encode
 decode_entry: Final = msgspec.msgpack.Decoder(LedgerEntry).decode
 
@@ -93,6 +122,15 @@ def write_as_server() -> Iterator[None]:
         yield
     finally:
         CURRENT_REQUEST.reset(context_token)
+
+
+@contextmanager
+def forbid_reclaiming() -> Iterator[None]:
+    """Make an exceeded `max_bytes` final, for a write that needs entries of the trash which making room could erase."""
+    try:
+        yield
+    except ByteLimitExceeded as error:
+        raise TooManyRequests(error.messages[0]) from error
 
 
 class Ledger:
@@ -146,6 +184,7 @@ class Ledger:
             # Invalidate the caches of each class of records that is written, such as mounts or policies.
             for name in list_generation_classes(core_keys):
                 self._store.create_tenant_scope(record.id).mark_changed(tx, name.decode())
+        exceeded: list[ExceededByteLimit] = []
         if entry is None:
             self._put_entry(entries, record.id, LedgerEntry(), LedgerEntry(usage_delta))
             usage_delta = replace(usage_delta, namespaces=1)
@@ -155,21 +194,28 @@ class Ledger:
                 entry.usage.add(usage_delta), min(entry.leases_due, earliest_lease_due), periodic_due, entry.writes + 1
             )
             if record.limits is not None:
-                _enforce_limits(record, updated_entry.usage, usage_delta)
+                exceeded += _enforce_limits(record, updated_entry.usage, usage_delta)
             self._put_entry(entries, record.id, entry, updated_entry)
         if record.ancestors:
-            self._add_to_ancestors(entries, record, usage_delta)
+            exceeded += self._add_to_ancestors(entries, record, usage_delta)
+        if exceeded:
+            raise ByteLimitExceeded(exceeded)
         if usage_delta.size > 0 and CURRENT_REQUEST.get() is not None:
             CURRENT_REQUEST.set(_BYTE_LIMIT_EXEMPT_REQUEST)
 
-    def _add_to_ancestors(self, entries: Transaction, record: NamespaceRecord, usage_delta: Usage) -> None:
+    def _add_to_ancestors(
+        self, entries: Transaction, record: NamespaceRecord, usage_delta: Usage
+    ) -> list[ExceededByteLimit]:
+        """Return the byte limits that the change exceeds. Raises TooManyRequests for any other limit."""
+        exceeded: list[ExceededByteLimit] = []
         for ancestor_id in record.ancestors if usage_delta != ZERO_USAGE else ():
             entry = entries.get_cached(ancestor_id, decode_entry) or LedgerEntry()
             updated_entry = replace(entry, usage=entry.usage.add(usage_delta))
             ancestor = self._store.get(ancestor_id, entries)
             if ancestor is not None and ancestor.limits is not None:
-                _enforce_limits(ancestor, updated_entry.usage, usage_delta)
+                exceeded += _enforce_limits(ancestor, updated_entry.usage, usage_delta)
             self._put_entry(entries, ancestor_id, entry, updated_entry)
+        return exceeded
 
     def _put_entry(self, entries: Transaction, namespace_id: str, before: LedgerEntry, after: LedgerEntry) -> None:
         entries.put_cached(namespace_id, _encode(after), decode_entry, after)
@@ -331,17 +377,23 @@ class Ledger:
         entries.delete(record.id)
 
 
-def _enforce_limits(record: NamespaceRecord, new_usage: Usage, usage_delta: Usage) -> None:
-    """Raise TooManyRequests if the current request's change exceeds one of a namespace's limits."""
+def _enforce_limits(record: NamespaceRecord, new_usage: Usage, usage_delta: Usage) -> list[ExceededByteLimit]:
+    """Raise TooManyRequests if the current request's change exceeds a namespace's limit. Return only `max_bytes`.
+
+    Erasing the trash helps only against that limit, so the caller checks all others before it reports this one.
+    """
     request = CURRENT_REQUEST.get()
     if request is None or record.limits is None:
-        return
+        return []
     declaration = request.declaration
+    size_before = new_usage.size - usage_delta.size
     if request.stores_input:
         new_usage = replace(new_usage, size=new_usage.size - REVOCATION_OVER_QUOTA_BYTES_MAX)
     elif request.operation is Operation.DELETE or (declaration is not None and declaration.may_exceed_byte_limit):
         usage_delta = replace(usage_delta, size=0)
-    if (exceeded_limit := find_exceeded_limit(record.limits, new_usage, usage_delta)) is not None:
-        name, limit = exceeded_limit
-        advice = "; deleted data counts until it is erased from sys/trash" if name == "max_bytes" else ""
-        raise TooManyRequests(f'namespace quota exceeded: {name} of "{record.path}" is {limit}{advice}')
+    if (exceeded_limit := find_exceeded_limit(record.limits, new_usage, usage_delta)) is None:
+        return []
+    name, limit = exceeded_limit
+    if name != "max_bytes":
+        raise TooManyRequests(f'namespace quota exceeded: {name} of "{record.path}" is {limit}')
+    return [ExceededByteLimit(record, size_before - (new_usage.size - limit))]

@@ -1,14 +1,16 @@
 """The pipeline of a tenant (a namespace other than root), which also checks locks, root-only paths and rate limits."""
 
 import math
-from collections.abc import Awaitable
-from typing import Final
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final, Protocol, cast
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.core.pipeline import ForeignTokenChecker, Pipeline
 from strongroom_node.core.services import NodeServices
+from strongroom_node.namespaces.ledger import ByteLimitExceeded
 from strongroom_node.namespaces.store import NamespaceLineage, build_locked_error
 from strongroom_node.namespaces.tokens import TenantTokenStore
 from strongroom_node.quotas.bucket import RateLimit
@@ -19,6 +21,16 @@ from strongroom_node.sdk.request import WRITES, Request
 from strongroom_node.sdk.response import Response
 
 UNLOCK_PATH: Final = "sys/namespaces/api-lock/unlock"
+
+RECLAIM_ATTEMPTS_MAX: Final = 5
+"""How often the trash makes room for one write. More than once, because a concurrent write may take that room."""
+
+
+class RoomMaker(Protocol):
+    """The root namespace's `sys/` engine, which reaches the trash of every namespace below a limit."""
+
+    async def make_room(self, request: Request, error: ByteLimitExceeded) -> None:
+        """Erase superseded entries of the trash, so that a write fits. Raises TooManyRequests if it would not."""
 
 
 class TenantAdmission:
@@ -94,8 +106,22 @@ class TenantPipeline(Pipeline):
 
     def _run_handler(self, handler: Handler, route: Route, request: Request) -> Awaitable[Response | None]:
         if route.mount.type == "cubbyhole" and request.operation in WRITES:
-            return self._write_cubbyhole(handler, route, request)
-        return super()._run_handler(handler, route, request)
+            return self._run_write(request, partial(self._write_cubbyhole, handler, route, request))
+        return self._run_write(request, partial(super()._run_handler, handler, route, request))
+
+    async def _run_write[T](self, request: Request, write: Callable[[], Awaitable[T]], /) -> T:
+        """Run a step, and again if the trash has made room for it.
+
+        Only a request's first write that adds bytes can exceed `max_bytes`, so this equals a client's retry of the 429.
+        """
+        for _ in range(RECLAIM_ATTEMPTS_MAX):
+            try:
+                return await write()
+            except ByteLimitExceeded as error:
+                if request.upload is not None or (system_route := self._root_router.find("sys/")) is None:
+                    raise  # the handler has consumed the upload
+                await cast("RoomMaker", system_route.engine).make_room(request, error)
+        return await write()
 
     async def _write_cubbyhole(self, handler: Handler, route: Route, request: Request) -> Response | None:
         """Write to a cubbyhole.

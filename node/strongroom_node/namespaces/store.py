@@ -65,6 +65,8 @@ class NamespaceRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     """Whether the namespace is being deleted."""
     is_forced: bool = False
     """Whether the deletion abandons the leases that it cannot revoke."""
+    deleted_by: str = ""
+    """The display name of the caller that deleted it, while it is tainted or in the trash."""
 
     @property
     def name(self) -> str:

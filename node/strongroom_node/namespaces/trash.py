@@ -121,7 +121,7 @@ class NamespaceTrash:
 
     def restore(self, tx: Transaction, entry: TrashedNamespace, path: str) -> None:
         """Serve a namespace again, at a free path in its parent. Raises BadRequest or TooManyRequests."""
-        record = replace(entry.record, path=path)
+        record = replace(entry.record, path=path, deleted_by="")
         self._delete_if_unchanged(tx, entry)
         self._store.put(tx, record)
         self._ledger.resume_entry(tx, record)

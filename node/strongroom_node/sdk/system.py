@@ -192,5 +192,8 @@ class SystemView(Protocol):
         For a removal or an erasure, `recoverable_until` is the Unix time until which it can be undone, or 0.
         """
 
+    async def _withdraw_shares(self, is_erased: Callable[[str, float], bool]) -> None:
+        """Withdraw the mount's share links for whose relative API path and Unix time `is_erased`. Not for plugins."""
+
     def api_address(self) -> str:
         """Return the URL at which clients reach this node, without a path. It differs between nodes."""

@@ -3,13 +3,16 @@
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.services import NodeServices
+from strongroom_node.namespaces.ledger import ByteLimitExceeded
 from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
 from strongroom_node.sdk.internal.caching_engine import CachingEngine
+from strongroom_node.sdk.request import Request
 from strongroom_node.sync.client import ClientCache
 from strongroom_node.system.openapi.cache import DocumentCache
 from strongroom_node.system.scans import ScanScheduler
+from strongroom_node.system.trash.reclaim import TrashReclaimer
 from strongroom_storage.errors import NotActive
 
 if TYPE_CHECKING:
@@ -42,6 +45,11 @@ class SystemEngine(CachingEngine):
         self.scans = shared.scan_scheduler
         self.openapi_cache = shared.openapi_cache
         self.sync_clients = ClientCache()
+        self._reclaimer = TrashReclaimer(self)
+
+    async def make_room(self, request: Request, error: ByteLimitExceeded) -> None:
+        """Erase superseded entries of a descendant's trash, so that its write fits. Raises TooManyRequests."""
+        await self._reclaimer.make_room(request, error)
 
     def sweep_caches(self) -> None:
         """Evict the lookup table of a scan that its client has abandoned. The root namespace does it for all."""

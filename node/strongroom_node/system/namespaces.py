@@ -12,7 +12,7 @@ from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.visibility import list_accessible_paths
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Int, Map, MountPath, StringList, Text, Unsupported
-from strongroom_node.sdk.internal.trash import describe_deletion
+from strongroom_node.sdk.internal.trash import describe_deletion, get_caller_name
 from strongroom_node.sdk.path import Exposure, Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -95,12 +95,10 @@ async def delete_namespace(engine: SystemEngine, request: Request) -> Response:
     """Start revoking the leases of a child namespace, after which it moves to the trash."""
     name, force = parse_name(request), request.get("force", False)
     depth = require_granting_depth(engine, request, needs_sudo=force)
-    window_seconds = await engine.descendants.delete(name, depth, force=force)
+    window_seconds = await engine.descendants.delete(name, depth, force=force, deleted_by=get_caller_name(request))
     if window_seconds is None:
         return Response(warnings=["requested namespace does not exist"])
-    warning = describe_deletion(
-        "the namespace", window_seconds, restore_command="namespace restore", erase_path="namespaces/NAME"
-    )
+    warning = describe_deletion("the namespace", window_seconds, "NAME")
     return Response(data={"status": "in-progress"}, warnings=[warning])
 
 

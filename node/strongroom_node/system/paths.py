@@ -57,10 +57,11 @@ from strongroom_node.system.policy_tools import explain, policy_tests, replay, w
 from strongroom_node.system.policy_tools.review import report as access_review
 from strongroom_node.system.seal import ceremonies, keys
 from strongroom_node.system.seal import change as seal_change
+from strongroom_node.system.trash import entries as trash_entries
+from strongroom_node.system.trash import keys as trash_keys
 from strongroom_node.system.trash import mounts as trash_mounts
 from strongroom_node.system.trash import namespaces as trash_namespaces
 from strongroom_node.system.trash import secrets as trash_secrets
-from strongroom_node.system.trash import window as trash_window
 from strongroom_node.system.usage import busiest as usage_busiest
 from strongroom_node.system.usage import lease_owners, namespace_limits
 from strongroom_node.system.usage import reports as usage_reports
@@ -88,7 +89,8 @@ PATHS: tuple[Path, ...] = (
     *search.PATHS,
     *imports.PATHS,
     *move.PATHS,
-    *trash_window.PATHS,
+    *trash_entries.PATHS,
+    *trash_keys.PATHS,
     *trash_secrets.PATHS,
     *trash_mounts.PATHS,
     *trash_namespaces.PATHS,
@@ -146,7 +148,7 @@ TENANT_PATHS: tuple[Path, ...] = tuple(path for path in PATHS if path.in_namespa
 
 async def _run_periodic_work(engine: SystemEngine) -> float:
     components = engine.components
-    next_time = await components.mounts.trash.erase_expired(components.now())
+    next_time = await engine.mount_manager.erase_expired()
     if components.namespace.is_root:  # for the whole tree, because the parent of a deleted namespace may be deleted too
         await engine.core.namespaces.trash.erase_expired(components.now())
     await external_keys.probe_configs(engine)

@@ -1,11 +1,13 @@
 """A deleted namespace returns from the trash with its data, and without any of its tokens and leases."""
 
 import asyncio
+from contextvars import Context
 
 import pytest
 from msgspec import json
 from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
 
+from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.namespaces import deletion, descendants, trash
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
 from strongroom_node.sdk.tasks import Task
@@ -140,7 +142,7 @@ async def test_name_is_free_and_a_reused_one_needs_another_target_and_an_id(node
     await delete(node, "b")
     (new_id,) = await create_namespaces(node, "b")
     assert not await is_readable(node, "b/kv/x")
-    assert 'another name with "to"' in (await node.expect_error("update", f"{TRASH}/b")).messages[0]
+    assert "another name with -to" in (await node.expect_error("update", f"{TRASH}/b")).messages[0]
     await delete(node, "b")
     assert [entry["id"] for entry in (await node.request("read", TRASH)).data["namespaces"]] == [new_id, node.ids["b"]]
     for operation in ("update", "delete"):
@@ -153,6 +155,26 @@ async def test_name_is_free_and_a_reused_one_needs_another_target_and_an_id(node
         assert isinstance(error, BadRequest), target
     await node.request("update", f"{TRASH}/b", id=node.ids["b"], to="old")
     assert await is_readable(node, "old/kv/x")
+
+
+@pytest.mark.parametrize(("table", "path"), [("mounts", "kv/"), ("auth", "auth/people/")])
+async def test_mount_whose_disabling_the_deletion_interrupted_serves_after_the_restore(node, monkeypatch, table, path):
+    await node.request("update", "b/sys/auth/people", type="userpass")
+    await node.request("update", "b/auth/people/users/ann", password="pw")
+    entity_id = (await node.request("update", "b/auth/people/login/ann", "", password="pw")).auth.entity_id
+    move_to_trash = MountTable.move_to_trash
+
+    async def delete_namespace_first(mounts, *arguments):
+        await asyncio.create_task(node.request("delete", "sys/namespaces/b"), context=Context())
+        await move_to_trash(mounts, *arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(MountTable, "move_to_trash", delete_namespace_first)
+        await node.expect_error("delete", f"b/sys/{table}/{path.removeprefix('auth/')}")
+    await run_due_work(node)
+    await node.request("update", f"{TRASH}/b")
+    assert await is_readable(node, "b/kv/x")
+    assert (await node.request("update", "b/auth/people/login/ann", "", password="pw")).auth.entity_id == entity_id
 
 
 async def test_new_namespace_never_gets_the_id_of_one_in_the_trash(node, monkeypatch):

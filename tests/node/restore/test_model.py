@@ -29,6 +29,7 @@ COMMON_CASES = frozenset(
         *("deleted user stays deleted", "secret is back", "returns from the trash", "renamed", "undo"),
         *("newer snapshot after an older one", "preview", "lockout is rejected"),
         "replaced user keeps its entity",
+        *(f"{kind} {end} the trash" for kind in ("key", "secret") for end in ("returns from", "is erased from")),
     }
 )
 """What the gate's histories must contain. If one becomes too rare, raise the weights of its operations."""

@@ -24,7 +24,8 @@ ANY_TOKEN = """
     control-group/deny:update control-group/pending:read
     mfa/webauthn/passkeys:read mfa/webauthn/remove:update mfa/webauthn/rename:update
     explain:update internal/ui/mounts/{path+}:read internal/ui/namespaces:read search:update watch:update
-    wrapping/share:read,update wrapping/share/withdraw:update trash:read trash/secrets/{path+}:delete
+    wrapping/share:read,update wrapping/share/withdraw:update trash:read trash/entries:read
+    trash/secrets/{path+}:update,delete trash/keys/{path+}:update,delete
 """
 SUDO = """
     audit-find:update audit/{path+}:update,delete audit:read auth/{path+}/tune:read,update

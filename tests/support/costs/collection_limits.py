@@ -204,6 +204,7 @@ OTHER_SITES = {
         "sdk/rotation/root:self._deletions"
     ),
     "it reads a page at a time, and yields after each move": "engines/kv/move_journal:MOVES system/kv_tools/undo:move_search",
+    "it reads a page at a time, and yields between the share links": "core/shares:expiry/",
     "it lists only the deleted namespaces of one name": "namespaces/trash:prefix",
     "the loop waits for a commit or an external system after each record": (
         "engines/azure/roles:APPLICATIONS engines/gcp/cleanup:INVENTORIES"

@@ -27,6 +27,7 @@ PUBLIC_ID_PREFIXES = (
     *("core/auth/", "core/mounts/", "core/trash/", "lease/", "shares/sender/", "sync/", "webhooks/"),
     *("identity/entity/", "identity/alias/", "identity/group/", "identity/group-alias/", "identity/scim/"),
     *("approle:accessor/", "pki:issuer/", "pki:key/", "pki:list/", "ssh:issuer/"),
+    *("transit:trash/", "transit:version/"),
     *(f"{method}:.trashed-aliases/" for method in ("approle", "userpass")),
     *("pki-external-ca:order/", "pki-external-ca:open/", "pki-external-ca:serial/", "pki-external-ca:revocation/"),
     # The IDs of a method and an entity, which select a factor but do not replace it.

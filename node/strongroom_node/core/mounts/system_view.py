@@ -265,6 +265,9 @@ class MountSystemView:
         secret_id = build_secret_id(self._mount.accessor, path)
         self._services.sync.enqueue_secret(tx, secret_id, recoverable_until=recoverable_until)
 
+    async def _withdraw_shares(self, is_erased: Callable[[str, float], bool]) -> None:
+        await self._services.wrapping.withdraw_mount_shares(self._mount.accessor, is_erased)
+
     def api_address(self) -> str:
         """Return the URL at which clients reach this node."""
         return self._services.api_address

@@ -207,6 +207,14 @@ class MountTable:
         if self.is_in_child_namespace(path):
             raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(path.partition("/")[0]))
 
+    def is_path_available(self, path: str) -> bool:
+        """Return whether `check_path_available` accepts a path."""
+        try:
+            self.check_path_available(path)
+        except BadRequest:
+            return False
+        return True
+
     def is_in_child_namespace(self, path: str) -> bool:
         """Return whether the first segment of a path is the name of a child namespace."""
         name = path.partition("/")[0]

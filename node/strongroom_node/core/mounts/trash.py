@@ -3,7 +3,6 @@
 An entry at `core/trash/<accessor>` holds the mount. Its data stays in place, where no route can reach it.
 """
 
-import math
 from collections.abc import Callable
 
 import msgspec
@@ -25,6 +24,7 @@ class TrashedMount(msgspec.Struct, frozen=True, kw_only=True):
     mount: Mount
     disabled_at: float = msgspec.field(name="disabled")
     expires_at: float = msgspec.field(name="expires")
+    deleted_by: str = ""
 
 
 _decode_entry = msgspec.msgpack.Decoder(TrashedMount).decode
@@ -42,6 +42,11 @@ class MountTrash:
         """Return all entries, including expired ones, the most recently disabled first."""
         self._cached = self._view.load_records("", _decode_entry, self._cached)
         return sorted((cached.value for cached in self._cached.values()), key=lambda entry: -entry.disabled_at)
+
+    def is_unchanged(self, entry: TrashedMount) -> bool:
+        """Return whether an entry is still in the trash, counting a restore whose commit is in flight."""
+        with self._view.transaction() as tx:
+            return tx.get_cached(entry.mount.accessor, _decode_entry) == entry
 
     def contains(self, accessor: str) -> bool:
         """Return whether the mount with this accessor is in the trash."""
@@ -70,13 +75,6 @@ class MountTrash:
             tx.delete(entry.mount.accessor)
         await tx.commit()
         _log.info("disabled mount erased", path=entry.mount.path, type=entry.mount.type)
-
-    async def erase_expired(self, now: float) -> float:
-        """Erase the expired entries, and return the next expiry; infinity if there is none."""
-        for entry in self.list_entries():
-            if entry.expires_at <= now:
-                await self.erase(entry)
-        return min((entry.expires_at for entry in self.list_entries()), default=math.inf)
 
 
 async def erase_mount_data(view: StorageView) -> None:

@@ -21,11 +21,11 @@ from strongroom_node.engines.kv.engine import (
 )
 from strongroom_node.engines.kv.record import VERSIONS_MAX, SecretMetadata
 from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
-from strongroom_node.engines.kv.trash import remove_secret
+from strongroom_node.engines.kv.trash import TrashedSecret, remove_secret, withdraw_shares
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map, Unsupported
-from strongroom_node.sdk.internal.trash import describe_deletion
+from strongroom_node.sdk.internal.trash import describe_deletion, get_caller_name
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
@@ -140,8 +140,10 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None:
-            remove_secret(engine, tx, path, secret)
+            remove_secret(engine, tx, path, secret, get_caller_name(request))
     await tx.commit()
+    if secret is not None and engine.system.undo_window() <= 0:
+        await withdraw_shares(engine, [TrashedSecret(path, engine.now(), secret)])
     return _build_delete_response(engine)
 
 
@@ -149,9 +151,7 @@ def _build_delete_response(engine: KVEngine) -> Response:
     """Return a warning that does not reveal whether the secret existed."""
     window_seconds = engine.system.undo_window()
     subject = "the secret, if it existed,"
-    return build_warning_response(
-        describe_deletion(subject, window_seconds, restore_command="kv undo", erase_path="secrets/MOUNT/NAME")
-    )
+    return build_warning_response(describe_deletion(subject, window_seconds, "MOUNT/NAME"))
 
 
 async def list_keys(engine: KVEngine, request: Request) -> Response | None:

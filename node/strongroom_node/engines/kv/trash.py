@@ -4,9 +4,9 @@ An entry at `trash/<expiry>-<id>` holds the secret's record. The version data ke
 path leads to it.
 """
 
-import math
-from collections import deque
-from collections.abc import Iterable, Iterator
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -16,11 +16,10 @@ from strongroom_node.engines.kv.engine import KVEngine
 from strongroom_node.engines.kv.record import DeletionPeriod, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, store_secret
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
+from strongroom_node.sdk.internal.trash import TRASH, build_entry_name, erase_expired, iter_entry_pages, parse_expiry
+from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_storage.transaction import Transaction
 
-TRASH: Final = "trash/"
-LIST_PAGE_SIZE: Final = 256
 PURGE_KEYS_MAX: Final = 1000
 """Number of deleted keys after which a purge starts another transaction. Deleting them takes a few milliseconds."""
 
@@ -31,12 +30,13 @@ class TrashedSecret(msgspec.Struct, frozen=True, array_like=True):
     path: str
     removed_at: int = msgspec.field(name="removed")
     secret: SecretMetadata
+    deleted_by: str = ""
 
 
 decode_trashed = msgspec.msgpack.Decoder(TrashedSecret).decode
 
 
-def remove_secret(engine: KVEngine, tx: Transaction, path: str, secret: SecretMetadata) -> None:
+def remove_secret(engine: KVEngine, tx: Transaction, path: str, secret: SecretMetadata, deleted_by: str) -> None:
     """Move a secret to the trash, or erase it if there is no undo window."""
     window_seconds = engine.system.undo_window()
     if window_seconds <= 0:
@@ -44,29 +44,29 @@ def remove_secret(engine: KVEngine, tx: Transaction, path: str, secret: SecretMe
         return
     now = engine.now()
     tx.put(
-        f"{TRASH}{now + seconds_to_micros(window_seconds):016x}-{secret.id}",
-        record.encode(TrashedSecret(path, now, secret)),
+        TRASH + build_entry_name(now + seconds_to_micros(window_seconds), secret.id),
+        record.encode(TrashedSecret(path, now, secret, deleted_by)),
     )
     store_secret(engine, tx, path, None)
 
 
-def restore_secret(engine: KVEngine, tx: Transaction, key: str, trashed: TrashedSecret) -> SecretMetadata:
-    """Move the entry at `key` back to its path, which must be free, and return the secret's record."""
+def restore_secret(engine: KVEngine, tx: Transaction, key: str, trashed: TrashedSecret, path: str) -> SecretMetadata:
+    """Move the entry at `key` to a free path, and return the secret's record."""
     period_in_trash = DeletionPeriod(0, trashed.removed_at, engine.now())  # version 0 stands for the whole secret
     secret = record.add_deletion_periods(trashed.secret, [period_in_trash])
+    if path != trashed.path:
+        secret = msgspec.structs.replace(secret, at_path_since=engine.now())
     tx.delete(key)
-    store_secret(engine, tx, trashed.path, secret)
+    store_secret(engine, tx, path, secret)
     return secret
 
 
 def iter_trash(engine: KVEngine) -> Iterator[tuple[str, TrashedSecret]]:
     """Yield the storage key and content of each entry that has not expired."""
-    after = f"{engine.now() + 1:016x}"
-    while names := engine.view.walk(TRASH, after, LIST_PAGE_SIZE):
+    for names in iter_entry_pages(engine.view, engine.now()):
         for name in names:
             if (packed := engine.view.get(TRASH + name)) is not None:
                 yield TRASH + name, decode_trashed(packed)
-        after = names[-1]
 
 
 async def find_entry_keys(engine: KVEngine, path: str) -> list[str]:
@@ -89,16 +89,22 @@ def destroy_trashed_versions(engine: KVEngine, tx: Transaction, key: str, versio
 
 async def purge_expired(engine: KVEngine) -> float:
     """Erase the expired entries with their data. Return the next expiry in Unix seconds, or infinity."""
-    while names := engine.view.walk(TRASH, limit=LIST_PAGE_SIZE):
-        now = engine.now()
-        if _parse_expiry(names[0]) > now:
-            return _parse_expiry(names[0]) / MICROSECONDS
-        await erase_entries(engine, [TRASH + name for name in names if _parse_expiry(name) <= now])
-    return math.inf
+    return await erase_expired(engine.view, engine.now, partial(erase_entries, engine))
 
 
-async def erase_entries(engine: KVEngine, keys: Iterable[str]) -> int:
-    """Erase the entries at these storage keys with their data, and return how many of them existed."""
+async def withdraw_shares(engine: KVEngine, erased: Iterable[TrashedSecret]) -> None:
+    """Withdraw the share links that were created while these secrets existed. Those of a namesake stay."""
+    periods: defaultdict[str, list[range]] = defaultdict(list)
+    async for trashed in iter_time_sliced(erased):
+        periods[f"data/{trashed.path}"].append(range(trashed.secret.created, trashed.removed_at + 1))
+    await engine.system._withdraw_shares(  # noqa: SLF001  -- not part of the plugin API
+        lambda path, shared_at: any(seconds_to_micros(shared_at) in period for period in periods.get(path, ()))
+    )
+
+
+async def erase_entries(engine: KVEngine, keys: Sequence[str]) -> int:
+    """Erase the entries at these storage keys with their data and links, and return how many of them existed."""
+    await withdraw_shares(engine, map(decode_trashed, filter(None, map(engine.view.get, keys))))
     remaining_keys = deque(keys)
     erased_count = 0
     while remaining_keys:
@@ -110,7 +116,7 @@ async def erase_entries(engine: KVEngine, keys: Iterable[str]) -> int:
                 trashed = None if packed is None else decode_trashed(packed)
                 data_keys = [] if trashed is None else list_data_keys(trashed.secret)
                 # Sync follows an expiry by itself. Its copy may belong to a later entry of the path, which stays.
-                if trashed is not None and _parse_expiry(key.removeprefix(TRASH)) > engine.now():
+                if trashed is not None and parse_expiry(key.removeprefix(TRASH)) > engine.now():
                     engine.system.queue_sync(tx, trashed.path, recoverable_until=0.0)
                 for each in (key, *data_keys):
                     tx.delete(each)
@@ -118,7 +124,3 @@ async def erase_entries(engine: KVEngine, keys: Iterable[str]) -> int:
                 erased_count += packed is not None
         await tx.commit()
     return erased_count
-
-
-def _parse_expiry(name: str) -> int:
-    return int(name.partition("-")[0], 16)

@@ -117,7 +117,7 @@ class SecretUndoer:
         """Perform the writes of a plan, whose records must be unchanged in this transaction; see `is_current`."""
         name, plan, secret, trashed, snapshot_record, _ = undo
         if trashed is not None and plan.restore_source is RestoreSource.TRASH:
-            secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed)
+            secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed, name)
         elif snapshot_record is not None and plan.restore_source is RestoreSource.SNAPSHOT:
             # The old ID may still be in use, by the trash or by a secret that was moved.
             secret = msgspec.structs.replace(snapshot_record, id=generate_secret_id(), at_path_since=self.engine.now())

@@ -11,13 +11,19 @@ from strongroom_node.engines.transit import (
     keys,
     mac,
     sign,
-    tools,
+    trash,
     wrapping,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.restore import RESTORE_RULES
 from strongroom_node.engines.transit.rotation import rotate_due_keys
+from strongroom_node.sdk.crypto.tools import declare_tool_paths
 from strongroom_node.sdk.engine import EngineType
+
+
+async def _run_periodic_work(engine: TransitEngine) -> float:
+    return min(await trash.purge_expired(engine), await rotate_due_keys(engine))
+
 
 ENGINE = EngineType(
     name="transit",
@@ -35,9 +41,9 @@ ENGINE = EngineType(
         *wrapping.PATHS,
         *key_import.PATHS,
         *certificates.PATHS,
-        *tools.PATHS,
+        *declare_tool_paths(""),
     ),
-    periodic=rotate_due_keys,
+    periodic=_run_periodic_work,
     restore=RESTORE_RULES,
     help="Keys stay in the engine: callers send the data to encrypt, decrypt, sign or verify. Rotating a "
     "key adds a version. Older versions still decrypt until they are disallowed or trimmed.",

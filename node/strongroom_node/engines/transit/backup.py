@@ -15,9 +15,11 @@ from strongroom_node.engines.transit.engine import (
     put_version,
 )
 from strongroom_node.engines.transit.record import BackupInfo, TransitKey
+from strongroom_node.engines.transit.trash import remove_key
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text
+from strongroom_node.sdk.internal.trash import get_caller_name
 from strongroom_node.sdk.names.validation import is_name, validate_name
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Exposure, Path, Where
@@ -81,7 +83,13 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
     if "name" in request.fields:
         name = request.fields["name"]
     await store_restored_key(
-        engine, name, key, version_records, force=request.get("force", False), exists_error=BadRequestAs500
+        engine,
+        name,
+        key,
+        version_records,
+        force=request.get("force", False),
+        deleted_by=get_caller_name(request),
+        exists_error=BadRequestAs500,
     )
     return None
 
@@ -93,6 +101,7 @@ async def store_restored_key(
     version_records: list[VersionRecord],
     *,
     force: bool,
+    deleted_by: str = "",
     exists_error: type[BadRequest] = BadRequest,
 ) -> None:
     """Store a decoded backup.
@@ -108,7 +117,7 @@ async def store_restored_key(
         if before is not None:
             if not force:
                 raise exists_error(f'key "{name}" already exists')
-            KEYS.put(tx, name, before, None)
+            remove_key(engine, tx, name, before, deleted_by)
         KEYS.put(tx, name, None, restored_key)
         for version_number, version in enumerate(version_records, restored_key.first_version):
             put_version(tx, restored_key, version_number, version)
@@ -117,7 +126,7 @@ async def store_restored_key(
 
 _FIELDS: Final[dict[str, Field]] = {
     "backup": Text("The output of the backup endpoint.", secret=True, max_length=BULK_LENGTH_MAX),
-    "force": Bool("Whether to replace an existing key of that name, with all its versions."),
+    "force": Bool("Whether to replace an existing key of that name, which moves to the trash."),
     "name": Text("Name of the key. Default: the name in the backup."),
 }
 

@@ -154,7 +154,7 @@ PATHS = (
         fields={"name": _NAME_FIELD, "min_available_version": Int("Oldest version to keep.")},
         update=trim,
         response_fields=responses.KEY,
-        help="Permanently delete old versions of a key.",
+        help="Permanently delete old versions of a key. This is final: they do not go to the trash.",
         title="Trim old versions",
         ui_shown_if=({"min_encryption_version": True, "soft_deleted": False},),
     ),

@@ -21,20 +21,18 @@ ROTATION_INDEX: Final = "due/"
 _ID_CHARACTERS: Final = 20  # 119 bits: each key gets a unique storage prefix, even if its name is reused.
 
 
-def _update_index_and_versions(tx: Transaction, name: str, before: TransitKey | None, after: TransitKey | None) -> None:
-    """Update a key's entry in the rotation index, and delete its versions if the key is deleted."""
+def _update_rotation_index(tx: Transaction, name: str, before: TransitKey | None, after: TransitKey | None) -> None:
+    """Update a key's entry in the rotation index."""
     old_due, new_due = (0 if key is None else key.compute_next_rotation() for key in (before, after))
     if old_due != new_due:
         if old_due:
             tx.delete(build_rotation_index_key(old_due, name))
         if new_due:
             tx.put(build_rotation_index_key(new_due, name), b"")
-    if before is not None and after is None:
-        delete_versions(tx, before, range(before.first_version, before.latest_version + 1))
 
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-KEYS: Final = Records("key/", TransitKey, on_change=_update_index_and_versions)
+KEYS: Final = Records("key/", TransitKey, on_change=_update_rotation_index)
 
 
 class TransitEngine(Engine):

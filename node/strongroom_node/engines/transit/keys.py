@@ -19,15 +19,17 @@ from strongroom_node.engines.transit.key_types import (
     KeyType,
 )
 from strongroom_node.engines.transit.record import HKDF, TransitKey
+from strongroom_node.engines.transit.trash import remove_key
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text, Unsupported
+from strongroom_node.sdk.internal.trash import describe_deletion, get_caller_name
 from strongroom_node.sdk.names.equivalents import Equivalent
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_warning_response
 
 CONTEXT_ERROR_PREFIX: Final = "failed to base64-decode context: "
 
@@ -246,7 +248,7 @@ def _require_requested_kind(request: Request, key: TransitKey, settings: KeySett
 
 
 async def delete(engine: TransitEngine, request: Request) -> Response | None:
-    """Permanently delete a key, if its configuration allows it."""
+    """Move a key to the trash, if its configuration allows it."""
     name = request.fields["name"]
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, validate_name(name))
@@ -254,9 +256,9 @@ async def delete(engine: TransitEngine, request: Request) -> Response | None:
             raise BadRequest(f"error deleting policy {name}: could not delete key; not found")
         if not key.deletion_allowed:
             raise BadRequest(f"error deleting policy {name}: deletion is not allowed for this key")
-        KEYS.put(tx, name, key, None)
+        remove_key(engine, tx, name, key, get_caller_name(request))
     await tx.commit()
-    return None
+    return build_warning_response(describe_deletion("the key", engine.system.undo_window(), "MOUNT/keys/NAME"))
 
 
 async def soft_delete(engine: TransitEngine, request: Request) -> Response | None:
@@ -328,7 +330,7 @@ PATHS = (
         write=create,
         delete=delete,
         response_fields=responses.KEY,
-        help="Create, read and delete keys.",
+        help="Create, read and delete keys. A deleted key stays in the trash during the undo_window.",
         list_help="List the names of keys.",
         columns=("type", "latest_version", "auto_rotate_period"),
         ui_shown_if=({"deletion_allowed": True},),

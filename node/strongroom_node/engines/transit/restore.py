@@ -8,6 +8,7 @@ from strongroom_node.engines.transit.engine import CONFIG, KEYS, ROTATION_INDEX,
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.wrapping import WRAPPING_KEY
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.internal.trash import TRASH
 from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX
 from strongroom_node.sdk.restore.rules import RestoreRules
 from strongroom_node.sdk.restore.states import Outcome, RestoreStates
@@ -88,7 +89,7 @@ def _add_versions(existing: TransitKey, later: TransitKey) -> TransitKey:
 
 RESTORE_RULES: Final = RestoreRules(
     data=(CONFIG.prefix,),
-    credentials=(ROTATION_INDEX, WRAPPING_KEY),
+    credentials=(ROTATION_INDEX, WRAPPING_KEY, TRASH),
     merged=(KEYS.prefix, VERSIONS),
     merge=_merge_keys,
 )

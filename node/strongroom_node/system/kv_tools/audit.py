@@ -43,6 +43,16 @@ async def audit_accesses(audit: AuditBroker, caller: KVCaller, accesses: Iterabl
         requests.append(_build_request(caller, access, number))
         if not number % BATCH_ENTRIES:
             await asyncio.sleep(0)
+    async with audit_requests(audit, requests):
+        yield
+
+
+@asynccontextmanager
+async def audit_requests(audit: AuditBroker, requests: Sequence[Request]) -> AsyncIterator[None]:
+    """Audit requests that no client has sent, before and after the block that has their effect. Raises AuditFailed."""
+    if not audit.is_enabled:
+        yield
+        return
     try:
         await _write_entries(requests, audit.audit_request)
         yield

@@ -152,8 +152,8 @@ async def import_auth_method(engine: SystemEngine, request: Request) -> None:
         raise BadRequest(f"the accessor {accessor} is already in use")
     if components.mounts.trash.contains(accessor):
         raise BadRequest(
-            f'the accessor {accessor} belongs to an auth method in the trash: restore it with "strongroom auth '
-            'restore", or erase it with "strongroom delete sys/trash/auth/PATH"'
+            f'the accessor {accessor} belongs to an auth method in the trash: restore it with "strongroom trash '
+            'restore auth/PATH", or erase it with "strongroom trash erase auth/PATH"'
         )
     await engine.mount_manager.enable(msgspec.structs.replace(mount, accessor=accessor))
 

@@ -19,6 +19,7 @@ from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.trash import iter_trash
 from strongroom_node.engines.kv.undo import PlannedUndo, SecretUndoer, SnapshotRecords
 from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, VersionAction, existed_at
+from strongroom_node.namespaces.ledger import forbid_reclaiming
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
@@ -313,7 +314,7 @@ class FolderUndo:
             components.event_feed.retention.reserve_room(),
         ):
             components.mounts.require_mounted(mount, location.path)
-            with location.engine.view.transaction() as tx:
+            with forbid_reclaiming(), location.engine.view.transaction() as tx:
                 for planned in changes:
                     self._undoer.apply(tx, self._refresh_plan(tx, planned))
             await tx.commit()

@@ -60,7 +60,7 @@ async def disable_method(engine: SystemEngine, request: Request) -> Response | N
     if path == "token/":
         raise BadRequest("token credential backend cannot be disabled")
     mount = engine.components.mounts.get("auth/" + path)
-    return None if mount is None else await move_to_trash(engine, mount)
+    return None if mount is None else await move_to_trash(engine, request, mount)
 
 
 PATHS = allow_in_namespaces(

@@ -10,7 +10,7 @@ from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import MountPath, Text
-from strongroom_node.sdk.internal.trash import describe_deletion
+from strongroom_node.sdk.internal.trash import describe_deletion, get_caller_name
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response, build_warning_response
@@ -71,16 +71,15 @@ async def disable_mount(engine: SystemEngine, request: Request) -> Response | No
     if mount is not None and mount.is_auth:
         # Auth methods are disabled through sys/auth, which requires sudo and protects the token store.
         raise BadRequest(f'cannot unmount "{path}"')
-    return None if mount is None else await move_to_trash(engine, mount)
+    return None if mount is None else await move_to_trash(engine, request, mount)
 
 
-async def move_to_trash(engine: SystemEngine, mount: Mount) -> Response:
+async def move_to_trash(engine: SystemEngine, request: Request, mount: Mount) -> Response:
     """Disable a secrets engine or an auth method, and return a warning that says whether that can be undone."""
     window_seconds = engine.components.config.undo_window
-    await engine.mount_manager.disable(mount, window_seconds)
-    command, table = ("auth", "auth") if mount.is_auth else ("secrets", "mounts")
+    await engine.mount_manager.disable(mount, window_seconds, get_caller_name(request))
     return build_warning_response(
-        describe_deletion("the mount", window_seconds, restore_command=f"{command} restore", erase_path=f"{table}/PATH")
+        describe_deletion("the mount", window_seconds, "auth/PATH" if mount.is_auth else "PATH")
     )
 
 

@@ -52,7 +52,7 @@ _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_add
 _PATHS_HONORING_DENY: Final = frozenset(
     {"sys/control-group/deny", "sys/control-group/pending", "sys/explain", "sys/search", "sys/watch"}
     | {"sys/mfa/webauthn/passkeys", "sys/mfa/webauthn/remove", "sys/mfa/webauthn/rename"}
-    | {"sys/wrapping/share", "sys/wrapping/share/withdraw", "sys/trash"}
+    | {"sys/wrapping/share", "sys/wrapping/share/withdraw", "sys/trash", "sys/trash/entries"}
 )
 
 _PRECEDENCE: Final = (
@@ -352,7 +352,7 @@ def has_api_prefix(target: RoutedQuery) -> bool:
 
 def honors_deny(path: str) -> bool:
     """Return whether the handler of a path that needs no policy still rejects a request that a rule denies."""
-    return path in _PATHS_HONORING_DENY or path.startswith("sys/trash/secrets/")
+    return path in _PATHS_HONORING_DENY or path.startswith(("sys/trash/secrets/", "sys/trash/keys/"))
 
 
 def lacks_kv_prefix(target: RoutedQuery) -> bool:

@@ -1,1 +1,1 @@
-"""`sys/trash`: restore or erase the secrets, mounts and namespaces that were deleted within the `undo_window`."""
+"""`sys/trash`: list, restore or erase what was deleted within the `undo_window`."""

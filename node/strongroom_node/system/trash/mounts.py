@@ -1,10 +1,13 @@
 """`sys/trash/mounts` and `sys/trash/auth`: list, restore and erase disabled secrets engines and auth methods."""
 
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, normalize_mount_path
-from strongroom_node.core.mounts.trash import TrashedMount
+from strongroom_node.core.mounts.trash import TRASH_PREFIX, TrashedMount
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, MountPath, Text
@@ -15,34 +18,109 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.location import KVCaller, load_caller
 from strongroom_node.system.mounts.policy_check import require_effective_restrictions
-from strongroom_node.system.trash.window import WINDOW_FIELD, build_missing_entry_error, describe_window
+from strongroom_node.system.trash.keys import has_keys
+from strongroom_node.system.trash.source import (
+    END_POSITION,
+    WINDOW_FIELD,
+    EntryKind,
+    TrashEntry,
+    TrashOwner,
+    TrashSource,
+    build_position,
+    describe_window,
+    may_list_table,
+    measure_view,
+    select_one,
+    sort_entries,
+)
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-CHOICES_LISTED_MAX: Final = 10
 
+class MountSource(TrashSource[TrashedMount]):
+    """The disabled secrets engines or auth methods of a namespace. An entry's ID is the mount's accessor."""
 
-def _list_restorable(engine: SystemEngine, *, is_auth: bool) -> list[TrashedMount]:
-    now = engine.components.now()
-    entries = engine.components.mounts.trash.list_entries()
-    return [entry for entry in entries if entry.expires_at > now and entry.mount.is_auth == is_auth]
+    def __init__(self, owner: TrashOwner, *, is_auth: bool) -> None:
+        self.kind = EntryKind.AUTH if is_auth else EntryKind.MOUNT
+        self.prefix = "auth/" if is_auth else ""
+        self._table = "auth" if is_auth else "mounts"
+        self._is_auth = is_auth
+        self._components = owner.components
+        self._mount_manager = owner.mount_manager
 
+    def list_restorable(self) -> list[TrashedMount]:
+        """Return the stored entries that have not expired, the most recently disabled first."""
+        now = self._components.now()
+        entries = self._components.mounts.trash.list_entries()
+        return [entry for entry in entries if entry.expires_at > now and entry.mount.is_auth == self._is_auth]
 
-def _select_entry(engine: SystemEngine, request: Request, *, is_auth: bool) -> TrashedMount:
-    """Return the one entry that the request's path and accessor select. Raises NotFound or BadRequest."""
-    path = f"{'auth/' if is_auth else ''}{request.get('path')}/"
-    accessor = request.get("accessor", "")
-    entries = [entry for entry in _list_restorable(engine, is_auth=is_auth) if entry.mount.path == path]
-    selected = [entry for entry in entries if accessor in {"", entry.mount.accessor}]
-    if len(selected) > 1:
-        choices = ", ".join(
-            f"{entry.mount.accessor} ({format_rfc3339(entry.disabled_at)})" for entry in selected[:CHOICES_LISTED_MAX]
+    def select_entry(self, request: Request) -> TrashEntry[TrashedMount]:
+        """Return the one entry that the request's path and accessor select. Raises NotFound or BadRequest."""
+        path = f"{self.prefix}{request.get('path')}/"
+        entries = [_build_entry(each) for each in self.list_restorable() if each.mount.path == path]
+        return select_one(self._components, entries, "mount", path, "accessor", request.get("accessor", ""))
+
+    async def open_scan(self, before: str = END_POSITION) -> Iterator[TrashEntry[TrashedMount]]:
+        """Return the unexpired entries whose positions are below `before`, the highest first."""
+        return await sort_entries(iter_time_sliced(map(_build_entry, self.list_restorable())), before)
+
+    def build_api_path(self, path: str) -> str:
+        """Return the API path that restores and erases the entries of a path."""
+        return self.build_mount_path(path).replace("sys/", "sys/trash/", 1)
+
+    def build_mount_path(self, path: str) -> str:
+        """Return the API path that enables a mount."""
+        return f"sys/{self._table}/{path.removeprefix(self.prefix).removesuffix('/')}"
+
+    def is_listed(self, caller: KVCaller, path: str) -> bool:  # noqa: ARG002 -- the interface
+        """Return whether the caller may list the enabled or the disabled mounts."""
+        return may_list_table(caller, Operation.READ, f"sys/{self._table}", f"sys/trash/{self._table}")
+
+    def may_restore(self, caller: KVCaller, path: str, entry: TrashEntry[TrashedMount] | None) -> bool:
+        """Return whether the caller may use the entry's path, and enable a mount of its type."""
+        mount = self._components.mounts.get(path) if entry is None else entry.record.mount
+        parameters = {} if mount is None else {"type": mount.type}
+        return (
+            caller.authorizer.decide(Operation.UPDATE, self.build_api_path(path)).is_granted
+            and caller.authorizer.decide(Operation.UPDATE, self.build_mount_path(path), parameters).allowed
         )
-        raise BadRequest(f"{len(selected)} mounts were disabled at {path}; select one by its accessor: {choices}")
-    if not selected:
-        raise build_missing_entry_error(engine, f"{'such ' if accessor else ''}mount from {path}")
-    return selected[0]
+
+    def may_erase(self, caller: KVCaller, path: str) -> bool:
+        """Return whether the caller may erase the entries of a path."""
+        return caller.authorizer.decide(Operation.DELETE, self.build_api_path(path)).is_granted
+
+    def is_taken(self, path: str) -> bool:
+        """Return whether a mount or a namespace is at, above or below a path now."""
+        return not self._components.mounts.is_path_available(path)
+
+    async def measure_disposable(self, entry: TrashEntry[TrashedMount]) -> int:
+        """Return the bytes of an entry and its data, or 0 for a mount with transit keys."""
+        mount = entry.record.mount
+        view = self._components.scope.view(mount.storage_prefix)
+        if has_keys(mount, view):
+            return 0
+        entry_bytes = len(TRASH_PREFIX + mount.accessor) + len(msgspec.msgpack.encode(entry.record))
+        return entry_bytes + await measure_view(view, mount.storage_prefix)
+
+    async def erase(self, entry: TrashEntry[TrashedMount]) -> None:
+        """Erase an entry. Raises BadRequest if it was restored or erased in the meantime."""
+        await self._mount_manager.erase(entry.record)
+        await self._components.sync.enqueue_mount(entry.id)
+
+
+def _build_entry(trashed: TrashedMount) -> TrashEntry[TrashedMount]:
+    mount = trashed.mount
+    return TrashEntry(
+        path=mount.path,
+        id=mount.accessor,
+        position=build_position(trashed.expires_at, mount.accessor),
+        deleted_at=trashed.disabled_at,
+        expires_at=trashed.expires_at,
+        deleted_by=trashed.deleted_by,
+        record=trashed,
+        type=mount.legacy_type or mount.type,
+    )
 
 
 def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
@@ -59,8 +137,10 @@ def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
 
 async def list_trash(engine: SystemEngine, _request: Request, *, is_auth: bool) -> Response:
     """List the mounts that can be restored, the most recently disabled first."""
-    mounts = [_describe_entry(entry) async for entry in iter_time_sliced(_list_restorable(engine, is_auth=is_auth))]
-    return Response(data={"mounts": mounts, **describe_window(engine)})
+    entries = iter_time_sliced(MountSource(engine, is_auth=is_auth).list_restorable())
+    return Response(
+        data={"mounts": [_describe_entry(each) async for each in entries], **describe_window(engine.components)}
+    )
 
 
 async def restore_mount(engine: SystemEngine, request: Request, *, is_auth: bool) -> Response:
@@ -70,13 +150,18 @@ async def restore_mount(engine: SystemEngine, request: Request, *, is_auth: bool
     if not is_auth and target.startswith(PROTECTED_PATHS):
         raise BadRequest(f'cannot restore to "{target}"')
     caller = await load_caller(components, request)
-    mount_path = f"sys/{'' if is_auth else 'mounts/'}{target.removesuffix('/')}"
-    entry = _select_entry(engine, request, is_auth=is_auth)
+    trash = MountSource(engine, is_auth=is_auth)
+    mount_path = trash.build_mount_path(target)
+    entry = trash.select_entry(request).record
     if not (await caller.authorizer.load_decision(Operation.UPDATE, mount_path, {"type": entry.mount.type})).allowed:
         raise caller.deny(f'the token lacks "update"{" or sudo" if is_auth else ""} on {mount_path}')
     if target != entry.mount.path:
         require_remount(caller, entry.mount.path, target)
-    components.mounts.check_path_available(target)
+    try:
+        components.mounts.check_path_available(target)
+    except BadRequest as error:
+        remedy = 'restore the disabled mount at another path with -to (API: "to")'
+        raise BadRequest(f"{error.messages[0]}; {remedy}") from error
     if components.mounts.get_by_accessor(entry.mount.accessor) is not None:  # an import by release 0.9.0 reuses it
         raise BadRequest(f"the accessor {entry.mount.accessor} is already in use")
     await require_effective_restrictions(components.policies, entry.mount, target)
@@ -93,9 +178,8 @@ def require_remount(caller: KVCaller, source: str, target: str) -> None:
 
 async def erase_mount(engine: SystemEngine, request: Request, *, is_auth: bool) -> None:
     """Erase a disabled mount's data before its `undo_window` expires."""
-    entry = _select_entry(engine, request, is_auth=is_auth)
-    await engine.components.mounts.trash.erase(entry)
-    await engine.components.sync.enqueue_mount(entry.mount.accessor)
+    trash = MountSource(engine, is_auth=is_auth)
+    await trash.erase(trash.select_entry(request))
 
 
 def _declare_paths(table: str, noun: str, *, is_auth: bool) -> tuple[Path, ...]:
@@ -124,7 +208,7 @@ def _declare_paths(table: str, noun: str, *, is_auth: bool) -> tuple[Path, ...]:
             delete=partial(erase_mount, is_auth=is_auth),
             sudo=True,
             in_namespaces=True,
-            frees_storage=is_auth,  # the aliases only take the space again that they had before
+            frees_storage=True,  # the data already counts, and making room could erase this very entry
             reaches=(Equivalent(Operation.DELETE, f"{table}/{{path}}"), Reach.CHECKED_BY_HANDLER),
             help=f"Restore a disabled {noun}, or erase it permanently.",
             description=f"A restore also needs the permission to enable the target below sys/{table}, and to "

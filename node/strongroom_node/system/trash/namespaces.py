@@ -1,5 +1,6 @@
 """`sys/trash/namespaces`: list, restore and erase the deleted children of the request's namespace."""
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.namespaces.trash import TrashedNamespace
@@ -10,29 +11,96 @@ from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_warning_response
-from strongroom_node.system.kv_tools.location import load_caller
+from strongroom_node.system.kv_tools.location import KVCaller, load_caller
 from strongroom_node.system.namespaces import parse_name, require_granting_depth
-from strongroom_node.system.trash.mounts import CHOICES_LISTED_MAX, require_remount
-from strongroom_node.system.trash.window import WINDOW_FIELD, build_missing_entry_error, describe_window
+from strongroom_node.system.trash.keys import has_keys
+from strongroom_node.system.trash.mounts import require_remount
+from strongroom_node.system.trash.source import (
+    END_POSITION,
+    WINDOW_FIELD,
+    EntryKind,
+    TrashEntry,
+    TrashOwner,
+    TrashSource,
+    build_position,
+    describe_window,
+    may_list_table,
+    select_one,
+    sort_entries,
+)
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
+class NamespaceSource(TrashSource[TrashedNamespace]):
+    """The deleted children of a namespace."""
+
+    kind = EntryKind.NAMESPACE
+
+    def __init__(self, owner: TrashOwner) -> None:
+        self._descendants = owner.descendants
+        self._mounts = owner.components.mounts
+
+    async def open_scan(self, before: str = END_POSITION) -> Iterator[TrashEntry[TrashedNamespace]]:
+        """Return the unexpired entries whose positions are below `before`, the highest first."""
+        return await sort_entries((_build_entry(each) async for each in self._descendants.iter_trashed()), before)
+
+    def build_api_path(self, path: str) -> str:
+        """Return the API path that restores and erases the entries of a path."""
+        return f"sys/trash/namespaces/{path.removesuffix('/')}"
+
+    def is_listed(self, caller: KVCaller, path: str) -> bool:  # noqa: ARG002 -- the interface
+        """Return whether the caller may list the existing or the deleted children."""
+        return may_list_table(caller, Operation.LIST, "sys/namespaces/", "sys/trash/namespaces")
+
+    def may_restore(self, caller: KVCaller, path: str, entry: TrashEntry[TrashedNamespace] | None) -> bool:  # noqa: ARG002 -- the interface
+        """Return whether the caller may use the entry's path, and create the namespace."""
+        is_granted = caller.authorizer.decide(Operation.UPDATE, self.build_api_path(path)).is_granted
+        return is_granted and caller.is_allowed(Operation.UPDATE, f"sys/namespaces/{path.removesuffix('/')}")
+
+    def may_erase(self, caller: KVCaller, path: str) -> bool:
+        """Return whether the caller's policies allow erasing the entries of a path. A lock may still prevent it."""
+        return caller.authorizer.decide(Operation.DELETE, self.build_api_path(path)).is_granted
+
+    def is_taken(self, path: str) -> bool:
+        """Return whether a namespace or a mount has the name now."""
+        return not self._mounts.is_path_available(path)
+
+    async def measure_disposable(self, entry: TrashEntry[TrashedNamespace]) -> int:
+        """Return the bytes of a namespace and its deleted children, or 0 if one is locked or has transit keys."""
+        return 0 if await self._is_protected(entry.record) else self._descendants.get_usage(entry.record.record).size
+
+    async def _is_protected(self, trashed: TrashedNamespace) -> bool:
+        if trashed.record.lock is not None:
+            return True
+        if any(has_keys(mount, view) for mount, view in self._descendants.iter_trashed_mounts(trashed)):
+            return True
+        return any([await self._is_protected(child) async for child in self._descendants.iter_trashed(trashed.record)])
+
+    async def erase(self, entry: TrashEntry[TrashedNamespace]) -> None:
+        """Erase an entry. Raises BadRequest if it was restored or erased in the meantime."""
+        await self._descendants.erase(entry.record)
+
+
+def _build_entry(trashed: TrashedNamespace) -> TrashEntry[TrashedNamespace]:
+    record = trashed.record
+    return TrashEntry(
+        path=record.name + "/",
+        id=record.id,
+        position=build_position(trashed.expires_at, record.id),
+        deleted_at=trashed.deleted_at,
+        expires_at=trashed.expires_at,
+        deleted_by=record.deleted_by,
+        record=trashed,
+    )
+
+
 def _select_entry(engine: SystemEngine, request: Request) -> TrashedNamespace:
     """Return the one entry that the request's name and ID select. Raises NotFound or BadRequest."""
     name = parse_name(request)
-    namespace_id = request.get("id", "")
-    entries = engine.descendants.list_trashed_namesakes(name)
-    selected = [entry for entry in entries if namespace_id in {"", entry.record.id}]
-    if len(selected) > 1:
-        choices = ", ".join(
-            f"{entry.record.id} ({format_rfc3339(entry.deleted_at)})" for entry in selected[:CHOICES_LISTED_MAX]
-        )
-        raise BadRequest(f"{len(selected)} namespaces were deleted at {name}/; select one by its id: {choices}")
-    if not selected:
-        raise build_missing_entry_error(engine, f"{'such ' if namespace_id else ''}namespace {name}/")
-    return selected[0]
+    entries = [_build_entry(each) for each in engine.descendants.list_trashed_namesakes(name)]
+    return select_one(engine.components, entries, "namespace", f"{name}/", "id", request.get("id", "")).record
 
 
 def _describe_entry(engine: SystemEngine, entry: TrashedNamespace) -> dict[str, Any]:
@@ -53,7 +121,7 @@ async def list_trash(engine: SystemEngine, _request: Request) -> Response:
     """List the child namespaces that can be restored, the most recently deleted first."""
     entries = [(each.deleted_at, _describe_entry(engine, each)) async for each in engine.descendants.iter_trashed()]
     namespaces = [description for _, description in sorted(entries, key=lambda pair: -pair[0])]
-    return Response(data={"namespaces": namespaces, **describe_window(engine)})
+    return Response(data={"namespaces": namespaces, **describe_window(engine.components)})
 
 
 async def restore_namespace(engine: SystemEngine, request: Request) -> Response:
@@ -70,7 +138,7 @@ async def restore_namespace(engine: SystemEngine, request: Request) -> Response:
     await engine.descendants.restore(entry, target, dry_run=request.get("dry_run"))
     if await anext(engine.descendants.iter_trashed(entry.record), None) is not None:
         response.warn(
-            f'its deleted children stay in the trash: list them with "strongroom namespace restore '
+            f'its deleted children stay in the trash: list them with "strongroom trash list '
             f'-namespace={engine.components.namespace.path}{target}"'
         )
     return response

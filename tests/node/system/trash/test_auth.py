@@ -1,11 +1,14 @@
 """A restored auth method logs its users in as the same entities, and none of its tokens returns."""
 
+import asyncio
+
 import pytest
 from support.harness.kv_tools import create_token
 from support.harness.namespaces import create_namespaces
 
-from strongroom_node.identity import mount_aliases
-from strongroom_node.sdk.errors import NotFound, PermissionDenied
+from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.identity import keys, mount_aliases
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
 
 TRASH = "sys/trash/auth"
 
@@ -79,24 +82,51 @@ async def test_restore_keeps_one_alias_of_two_entities_that_were_merged(node):
     assert len(node.core.components.identity.get_entity(first).aliases) == 1
 
 
-@pytest.mark.parametrize("remedy", ["disable and restore", "move"])
-async def test_interrupted_restore_serves_no_login_without_the_aliases(node, monkeypatch, remedy):
+async def count_aliases(node):
+    return len(node.core.components.identity.view.walk(keys.ALIAS_NAME))
+
+
+@pytest.mark.parametrize("remedy", ["restore", "erase"])
+async def test_interrupted_restore_leaves_the_auth_method_in_the_trash(node, monkeypatch, remedy):
     _, entity_ids = await enable(node, "a")
     await node.request("delete", "sys/auth/apps")
 
-    async def fail(*_arguments):
-        raise NotFound
+    async def lose_leadership(*_arguments):
+        raise asyncio.CancelledError
 
-    with monkeypatch.context() as patch:
-        patch.setattr(mount_aliases, "restore_aliases", fail)
-        await node.expect_error("update", f"{TRASH}/apps")
-    assert isinstance(await node.expect_error("update", "auth/apps/login", "", role_id="a"), NotFound)
-    if remedy == "move":
-        await node.request("update", "sys/remount", **{"from": "auth/apps", "to": "auth/new"})
+    with monkeypatch.context() as patch, pytest.raises(asyncio.CancelledError):  # noqa: PT012 -- the patch ends with it
+        patch.setattr(MountTable, "restore", lose_leadership)
+        await node.request("update", f"{TRASH}/apps")
+    assert await count_aliases(node) == 1
+    await node.expect_error("update", "auth/apps/login", "", role_id="a")
+    if remedy == "erase":
+        await node.request("delete", f"{TRASH}/apps")
+        assert await count_aliases(node) == 0
     else:
-        await node.request("delete", "sys/auth/apps")
         await node.request("update", f"{TRASH}/apps", to="new")
-    assert [(await log_in(node, "a", "auth/new")).entity_id] == entity_ids
+        assert [(await log_in(node, "a", "auth/new")).entity_id] == entity_ids
+
+
+async def test_rejected_restore_takes_the_aliases_back(node):
+    await create_namespaces(node, "team")
+    _, (entity_id,) = await enable(node, "a", prefix="team/")
+    await node.request("delete", "team/sys/auth/apps")
+    await node.request("update", "team/sys/mounts/kv", type="kv")
+    await node.request("update", "sys/quotas/namespace/team", max_mounts=1)
+    assert isinstance(await node.expect_error("update", f"team/{TRASH}/apps"), TooManyRequests)
+    assert not (await node.request("read", f"team/identity/entity/id/{entity_id}")).data["aliases"]
+
+
+@pytest.mark.parametrize("operation", ["update", "delete"])
+async def test_request_that_loses_against_a_restore_leaves_the_aliases(node, operation):
+    _, entity_ids = await enable(node, "a")
+    await node.request("delete", "sys/auth/apps")
+    (entry,) = node.core.components.mounts.trash.list_entries()
+    await node.request("update", f"{TRASH}/apps")
+    manager = node.core.namespaces.root.mount_manager
+    with pytest.raises(BadRequest):
+        await (manager.restore(entry, "auth/new/") if operation == "update" else manager.erase(entry))
+    assert [(await log_in(node, "a")).entity_id] == entity_ids
 
 
 async def test_auth_method_is_restored_in_a_namespace_at_its_byte_limit(node):
@@ -129,7 +159,7 @@ async def test_import_and_restore_never_give_two_auth_methods_one_accessor(node,
     body = {"type": "userpass", "accessor": "auth_userpass_1"}
     await node.request("update", "sys/import/auth/a", **body)
     await node.request("delete", "sys/auth/a")
-    assert "sys/trash/auth/" in (await node.expect_error("update", "sys/import/auth/a", **body)).messages[0]
+    assert "trash erase auth/" in (await node.expect_error("update", "sys/import/auth/a", **body)).messages[0]
     with monkeypatch.context() as older_node:
         older_node.setattr(node.core.components.mounts.trash, "contains", lambda _accessor: False)
         await node.request("update", "sys/import/auth/b", **body)

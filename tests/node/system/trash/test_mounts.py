@@ -62,9 +62,20 @@ async def test_only_one_of_two_concurrent_requests_to_restore_or_erase_a_trashed
     before = await dump_folder(node, "secret/")
     await disable(node)
     requests = (node.request(operation, f"{TRASH}/secret", to=f"new{at}") for at, operation in enumerate(order))
-    first, second = await asyncio.gather(*requests, return_exceptions=True)
-    assert (isinstance(first, Exception), isinstance(second, (BadRequest, NotFound))) == (False, True)
-    assert [await dump_folder(node, path) for path in ("new0/", "new1/")] == [before if first else {}, {}]
+    results = await asyncio.gather(*requests, return_exceptions=True)
+    (error,) = (result for result in results if isinstance(result, Exception))
+    assert isinstance(error, BadRequest | NotFound)
+    expected = [before if result and result is not error else {} for result in results]
+    assert [await dump_folder(node, path) for path in ("new0/", "new1/")] == expected
+
+
+@pytest.mark.parametrize(("table", "mount_type"), [("mounts", "kv"), ("auth", "userpass")])
+async def test_restore_of_a_replaced_mount_names_the_flag_for_another_path(node, table, mount_type):
+    await node.request("update", f"sys/{table}/app", type=mount_type)
+    await node.request("delete", f"sys/{table}/app")
+    await node.request("update", f"sys/{table}/app", type=mount_type)
+    (message,) = (await node.expect_error("update", f"sys/trash/{table}/app")).messages
+    assert ("path is already in use at app/" in message, "with -to" in message) == (True, True)
 
 
 async def test_restore_needs_a_new_target_if_the_path_is_reused_and_an_accessor_if_it_is_ambiguous(node):

@@ -23,6 +23,9 @@ class Restore:
 
     def _restore_children(self, parent: Item) -> None:
         children = [item for item in self.model.items if item.parent is parent]
+        for item in children:  # a KV mount's trash becomes the snapshot's too
+            if item.kind == "secret" and "trashed" in {item.state, self.snapshot.get(item, item).state}:
+                self.model.rewind(item, self.snapshot)
         saved = [item for item in children if item in self.snapshot and self.snapshot[item].state == "live"]
         for item in sorted(saved, key=lambda item: item.kind not in CONTAINERS):  # an auth method can bring entities
             namesake = self.model.find(parent, item.kind, self.snapshot[item].name)
@@ -31,7 +34,7 @@ class Restore:
             elif item.kind in DATA:
                 self.model.cases[f"{item.kind} is back"] += item.state == "ended"
                 self.model.end(namesake)
-                item.state = "live"
+                self.model.undo(item)
             elif item.kind == "key":
                 self._return_lost_key(item)
             elif item.kind in {"role", "CA"} and not namesake:

@@ -63,6 +63,13 @@ async def prepare_kv_tools(site):
     await site.send("delete", "sys/namespaces/gone")
     await site.write("kv/data/gone", data={"k": "v"})
     await site.send("delete", "kv/metadata/gone")
+    await site.write("sys/mounts/keys", type="transit")
+    for name in ("back", "listed"):
+        await site.write(f"kv/data/{name}", data={"k": "v"})
+        await site.send("delete", f"kv/metadata/{name}")
+        await site.write(f"keys/keys/{name}")
+        await site.write(f"keys/keys/{name}/config", deletion_allowed=True)
+        await site.send("delete", f"keys/keys/{name}")
     share = {"path": DATA, "data": {"k": "v"}}
     copy = {"from": "kv/payroll", "to": "kv/copy", "copy": True}
     return [
@@ -74,6 +81,15 @@ async def prepare_kv_tools(site):
         Case("update sys/trash/mounts/old", {"to": "new"}, ("sys/mounts/new", "sys/remount")),
         Case("update sys/trash/auth/old", {"to": "back"}, ("sys/auth/back", "sys/remount")),
         Case("update sys/trash/namespaces/gone", {"to": "back"}, ("sys/namespaces/back", "sys/remount")),
+        Case("read sys/trash/entries", {"kind": "secret"}, ("kv/metadata/",), ("kv/data/listed",), marker="kv/listed"),
+        Case(
+            "update sys/trash/secrets/kv/back",
+            {},
+            ("kv/data/back",),
+            ("kv/metadata/back", "kv/undelete/back", "sys/undo"),
+        ),
+        Case("update sys/trash/keys/keys/keys/back", {}, ("keys/keys/back",)),
+        Case("delete sys/trash/keys/keys/keys/listed", {}, ("keys/keys/listed",)),
         Case("delete sys/trash/secrets/kv/gone", {}, ("kv/destroy/gone", "kv/metadata/gone")),
     ]
 

@@ -14,7 +14,10 @@ from strongroom_storage.entry import NAMESPACE_PREFIX
 _UNLOCK_KEY_CHARACTERS: Final = 24
 
 _NAMESPACE: Final = Layout(
-    NamespaceRecord, copied="id uuid path custom_metadata", custom="ancestors tainted lock limits", ignored="is_forced"
+    NamespaceRecord,
+    copied="id uuid path custom_metadata",
+    custom="ancestors tainted lock limits",
+    ignored="is_forced deleted_by",
 )
 Layout(NamespaceLock, custom="key_hash depth")
 Layout(NamespaceLimits, custom="max_bytes max_leases max_mounts max_namespaces rate")

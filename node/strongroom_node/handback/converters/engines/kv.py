@@ -18,12 +18,13 @@ from strongroom_node.engines.kv.expiry import EXPIRY
 from strongroom_node.engines.kv.history import ImportedHistory, ImportedVersion
 from strongroom_node.engines.kv.move_journal import MOVES
 from strongroom_node.engines.kv.record import Config, DeletionPeriod, SecretMetadata, SecretVersion
-from strongroom_node.engines.kv.trash import TRASH, TrashedSecret
+from strongroom_node.engines.kv.trash import TrashedSecret
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.converters.engines.kv_names import NameCipher
 from strongroom_node.handback.go_values import has_lossy_number, to_protobuf_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
+from strongroom_node.sdk.internal.trash import TRASH
 from strongroom_node.sdk.parsing.protobuf_messages import Timestamp, encode_message
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_storage.crypto.entropy import random_uuid

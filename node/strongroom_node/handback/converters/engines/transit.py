@@ -16,18 +16,21 @@ from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.mac import HMACItem
 from strongroom_node.engines.transit.record import BackupInfo, Config, TransitKey
 from strongroom_node.engines.transit.sign import SignItem, VerifyItem
+from strongroom_node.engines.transit.trash import TrashedKey, decode_trashed_key
 from strongroom_node.engines.transit.wrapping import WRAPPING_KEY
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
+from strongroom_node.sdk.internal.trash import TRASH
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.takeover.errors import Omitted
 
 NOT_RETURNED: Final = (
     *(BatchItem, DecryptItem, EncryptItem, HMACItem, SignItem, VerifyItem),
     *(EncryptionTarget, ExportedKey, ExportedVersion, ParsedCiphertext, SignatureOptions),
+    TrashedKey,
 )
-"""Parts of requests and responses."""
+"""Parts of requests and responses, and the trash."""
 
 _CONFIG: Final = Layout(Config, custom="disable_upsert cache_size")
 _KEY: Final = Layout(
@@ -68,7 +71,11 @@ def convert(mount: HandbackMount) -> None:
             _put_key(mount, item, record.name, key, versions)
             if key.convergent:
                 mount.handback.report_difference(engines.CONVERGENT_NONCE, item)
-    mount.discard(ROTATION_INDEX)
+    if next(mount.scan(TRASH), None) is not None:
+        mount.report_change("", "deleted keys can no longer be restored from the trash")
+    for record in mount.scan(TRASH):
+        mount.discard(f"{VERSIONS}{decode_trashed_key(record.peek()).key.id}/")
+    mount.discard(ROTATION_INDEX, TRASH)
 
 
 def _adapt_to_vault(item: HandbackItem, key: TransitKey) -> TransitKey:

@@ -36,3 +36,13 @@ async def test_key_returns_only_if_the_target_uses_it_as_we_do(node, tmp_path, t
     assert records["policy/mac"]["type"] == (11 if is_vault else 10)
     assert (records["policy/imported"]["kdf"], records["policy/imported"]["Imported"]) == (0, not is_vault)
     assert ("transit/keys/imported" in returned.changed) == is_vault
+
+
+async def test_key_in_the_trash_stays_behind_and_is_reported(node, tmp_path):
+    await node.request("update", "sys/mounts/transit", type="transit")
+    await node.request("update", "transit/keys/old")
+    await node.request("update", "transit/keys/old/config", deletion_allowed=True)
+    await node.request("delete", "transit/keys/old")
+    returned = await hand_back_node(node, tmp_path, "openbao")
+    assert (returned.list_records("transit/"), returned.omitted) == ({}, {})
+    assert "deleted keys can no longer be restored" in str(returned.changed)

@@ -77,12 +77,6 @@ async def trim_key(world, first):
     world.model.end(*(x for x in world.model.items if x.parent is first.parent and parse_version(x) < version))
 
 
-@operation("transit", 2, key=select("key", where=lambda item: item.exists))
-async def delete_key(world, key):
-    await world.delete(key.path)
-    world.model.end(key)
-
-
 @operation("transit", 10, key=select("key", where=lambda item: item.exists and item.is_suspended))
 async def undelete_key(world, key):
     await world.write(f"{key.path}/soft-delete-restore")
@@ -98,12 +92,6 @@ async def write_secret(world, mount, name):
     world.model.end(world.model.find(mount, "secret", f"data/{name}"))
     secret = world.add("secret", mount, f"data/{name}", f"value-{world.step_number}")
     await world.write(secret.path, data={"value": secret.value})
-
-
-@operation("kv", 2, secret=select("secret"))
-async def delete_secret(world, secret):
-    await world.delete(secret.path.replace("/data/", "/metadata/"))
-    world.model.end(secret)
 
 
 @operation("kv", 2, namespace=NAMESPACES, name=("dev", "ops"))
