@@ -89,6 +89,10 @@ class Flags:
         """Check whether the command line gave the flag a value other than empty, zero or false."""
         return name in self._explicit_flags and bool(self._values[name])
 
+    def is_given(self, name: str) -> bool:
+        """Check whether the command line has the flag, with any value."""
+        return name in self._explicit_flags
+
     def get_string(self, name: str) -> str:
         """Return the value of a string flag."""
         return str(self._values[name])

@@ -328,6 +328,15 @@ _TRANSIT = CommandGroup(
         "import-version": _create_leaf("transit:IMPORT_VERSION", "Imports key material as a new key version"),
     },
 )
+_TRASH = CommandGroup(
+    "Restore or erase what was deleted",
+    "Lists, restores and erases deleted secrets, transit keys, secrets engines, auth methods and namespaces.",
+    {
+        "erase": _create_leaf("trash:ERASE", "Erases entries of the trash permanently"),
+        "list": _create_leaf("trash:LIST", "Lists what can be restored"),
+        "restore": _create_leaf("trash:RESTORE", "Restores an entry of the trash"),
+    },
+)
 
 COMMANDS: Final[dict[str, CommandNode]] = {
     "read": _create_leaf("data:READ", "Read data and retrieve secrets", is_common=True),
@@ -365,6 +374,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "sync": _SYNC,
     "token": _TOKEN,
     "transit": _TRANSIT,
+    "trash": _TRASH,
     "usage": _USAGE,
     "version": _create_leaf("version:VERSION", "Print the version", is_hidden=True),
     "version-history": _create_leaf("version:VERSION_HISTORY", "Print the versions the server has run"),

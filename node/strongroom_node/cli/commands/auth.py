@@ -34,7 +34,7 @@ ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
     $ vault auth enable userpass
     $ vault auth enable -path=corp ldap""",
     disable_help="""Unmounts an auth method and revokes its service tokens. Within the server's undo_window,
-"auth restore" restores it, and "delete sys/trash/auth/PATH" erases it permanently.
+"trash restore" restores it, and "trash erase auth/PATH" erases it permanently.
 
     $ vault auth disable userpass/""",
     tune_help="""Changes the settings of a mounted auth method.

@@ -140,7 +140,7 @@ PATCH: Final = Command(
 DELETE: Final = Command(
     "[options] PATH",
     """Deletes a key with all its versions and its metadata. Within the server's undo_window,
-"kv undo" restores it, and "delete sys/trash/secrets/MOUNT/NAME" erases it permanently.
+"trash restore" restores it, and "trash erase MOUNT/NAME" erases it permanently.
 
     $ vault kv metadata delete -mount=secret app""",
     _delete_metadata,

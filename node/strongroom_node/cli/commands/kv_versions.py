@@ -126,7 +126,7 @@ UNDELETE: Final = Command(
 )
 DESTROY: Final = UNDELETE._replace(
     help="""Permanently removes versions of a key. After "kv metadata delete", the key is in the trash:
-erase it with "delete sys/trash/secrets/MOUNT/NAME" instead.
+erase it with "trash erase MOUNT/NAME" instead.
 
     $ vault kv destroy -mount=secret -versions=2 app""",
     run=_destroy_versions,

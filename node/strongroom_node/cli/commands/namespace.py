@@ -209,7 +209,7 @@ PATCH: Final = CREATE._replace(
 DELETE: Final = Command(
     "[options] PATH",
     """Deletes a namespace that has no children, and revokes its tokens and leases. Within the server's
-undo_window, "namespace restore" restores it, and "delete sys/trash/namespaces/NAME" erases it permanently.""",
+undo_window, "trash restore" restores it, and "trash erase NAME" erases it permanently.""",
     _delete_namespace,
     flags=(Flag("force", "Abandon the leases that cannot be revoked. Needs sudo.", kind="bool"),),
     arguments_min=1,

@@ -1,4 +1,7 @@
-"""`secrets restore`, `auth restore` and `namespace restore`: list the trash, or restore one of its entries."""
+"""`secrets restore`, `auth restore` and `namespace restore`: list the trash, or restore one of its entries.
+
+`trash restore` finds an entry of any kind, and restores it with the same code.
+"""
 
 from typing import Final, NamedTuple
 
@@ -9,6 +12,8 @@ from strongroom_node.cli.errors import OK, PENDING, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_response_warnings, print_value
+
+TO_FLAG: Final = Flag("to", "Restore it at this path instead.")
 
 
 class TrashKind(NamedTuple):
@@ -32,16 +37,20 @@ class TrashKind(NamedTuple):
         path = context.arguments[0].strip("/")
         if not path:
             raise UsageFailed("The path is empty")
-        error_prefix = f"Error restoring {path}/"
-        if self.list_field == "namespaces":
-            context, path = enter_parent_namespace(context)
-        url = f"{self.api_path}/{path}"
+        context, name = enter_parent_namespace(context) if self.list_field == "namespaces" else (context, path)
+        url = f"{self.api_path}/{name}"
+        return self.restore_entry(context, f"{path}/", url, flags.get_string(self.id_field), flags.get_string("to"))
+
+    def restore_entry(self, context: Context, path: str, url: str, entry_id: str, target: str) -> int:
+        """Print the plan for one entry, and apply it with -yes. `entry_id` may be empty if the path has only one."""
+        flags = context.flags
+        error_prefix = f"Error restoring {escape_controls(path)}"
         is_table = context.format == "table"
         is_confirmed = flags.get_bool("yes")
-        body = {self.id_field: flags.get_string(self.id_field), "to": flags.get_string("to")}
+        body = {self.id_field: entry_id, "to": target}
         plan = context.call(error_prefix, "PUT", url, {**body, "dry_run": True}).data()
         if is_table:
-            noun = f"{plan['type']} {self.noun}" if "type" in plan else self.noun
+            noun = f"{plan['type']} {self.noun}" if plan.get("type") else self.noun
             subject = f"the {noun} that was {self.participle} at {plan[f'{self.participle}_time'][:19]}Z"
             context.streams.print_line(escape_controls(f"Plan: restore {subject} to {plan['to']}."))
         if is_confirmed:
@@ -85,28 +94,36 @@ Without -yes, the command prints its plan and exits with 2.
             flags=(
                 FORMAT,
                 Flag(self.id_field, f"Selects one of several {self.noun}s that were {self.participle} at PATH."),
-                Flag("to", "Restore it at this path instead."),
+                TO_FLAG,
                 Flag("yes", "Restore it after printing the plan.", kind="bool"),
             ),
             arguments_max=1,
         )
 
 
-SECRETS_ENGINE: Final = TrashKind("secrets engine", "sys/trash/mounts").build_command(
+KINDS: Final = frozendict(
+    secret=TrashKind("secret", "sys/trash/secrets", id_field="id", participle="deleted"),
+    key=TrashKind("transit key", "sys/trash/keys", id_field="id", participle="deleted"),
+    mount=TrashKind("secrets engine", "sys/trash/mounts"),
+    auth=TrashKind("auth method", "sys/trash/auth"),
+    namespace=TrashKind(
+        "namespace",
+        "sys/trash/namespaces",
+        list_field="namespaces",
+        id_field="id",
+        participle="deleted",
+        columns=(("Path", "path"), ("ID", "id"), ("Mounts", "mounts"), ("Bytes", "bytes")),
+    ),
+)
+
+SECRETS_ENGINE: Final = KINDS["mount"].build_command(
     "Restores a secrets engine with its data and settings. Its leases stay revoked.", "secrets restore -yes secret/"
 )
-AUTH_METHOD: Final = TrashKind("auth method", "sys/trash/auth").build_command(
+AUTH_METHOD: Final = KINDS["auth"].build_command(
     "Restores an auth method with its data, settings and aliases. Its tokens stay revoked.",
     "auth restore -yes userpass/",
 )
-NAMESPACE: Final = TrashKind(
-    "namespace",
-    "sys/trash/namespaces",
-    list_field="namespaces",
-    id_field="id",
-    participle="deleted",
-    columns=(("Path", "path"), ("ID", "id"), ("Mounts", "mounts"), ("Bytes", "bytes")),
-).build_command(
+NAMESPACE: Final = KINDS["namespace"].build_command(
     "Restores a namespace with its mounts, policies and identities. Its tokens and leases stay revoked.",
     "namespace restore -yes team",
 )

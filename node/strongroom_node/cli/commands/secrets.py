@@ -26,7 +26,7 @@ ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
 
     $ vault secrets enable -version=2 -path=secret kv""",
     disable_help="""Unmounts a secrets engine and revokes its leases. Within the server's undo_window,
-"secrets restore" restores it, and "delete sys/trash/mounts/PATH" erases it permanently.
+"trash restore" restores it, and "trash erase PATH" erases it permanently.
 
     $ vault secrets disable secret/""",
     tune_help="""Changes the settings of a mounted secrets engine.

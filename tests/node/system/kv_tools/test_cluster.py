@@ -224,7 +224,7 @@ def test_deletion_names_the_commands_that_restore_and_erase_it(
 ):
     assert strongroom(*create.split())[0] == 0
     code, text = strongroom(*delete.split())
-    assert (code, f'"strongroom {group} restore"' in " ".join(text.split())) == (0, True)
+    assert (code, '"strongroom trash restore ' in " ".join(text.split())) == (0, True)
     cluster.wait(lambda: f"\n{name}/ " in strongroom(group, "restore")[1], "it is in the trash")
     assert [strongroom(group, "restore", *flags, name)[0] for flags in ((), ("-yes",), ("-yes",))] == [2, 0, 2]
     assert [strongroom(*words)[0] for words in (delete.split(), ("delete", trash_path))] == [0, 0]
