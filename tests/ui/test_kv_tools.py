@@ -116,7 +116,7 @@ def test_deleted_secrets_are_restored_from_the_trash_and_by_a_point_in_time_roll
 
     tab.go(f"{mount}/?view=trash")
     tab.click("Undelete sub/b")
-    tab.expect_text("No deleted secrets")
+    tab.expect_text("No secret's latest version is deleted")
     assert api.read(f"{mount}/data/sub/b")
 
     tab.go(f"{mount}/")

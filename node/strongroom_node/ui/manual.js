@@ -41,6 +41,7 @@ const BY_PAGE = {
 	tokens: "concepts/tokens-and-leases",
 	tools: "reference/api/sys",
 	transit: "reference/engines/transit",
+	trash: "operations/secret-tools#restore-from-the-trash",
 	usage: "operations/usage-tools",
 	webhooks: "reference/webhooks",
 };

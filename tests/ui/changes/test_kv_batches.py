@@ -292,19 +292,16 @@ def test_trash_undeletes_a_selection(tab, api):
 
 def test_trash_erases_a_removed_secret_and_restores_a_selection(tab, api):
     mount = create_secrets(api, "a", "b", "leaked")
-    time = mark_time(tab)
     for name in ("a", "b", "leaked"):
         api.send("DELETE", f"{mount}/metadata/{name}")
     tab.go(f"{mount}/?view=trash")
-    tab.fill("Existed at", time)
-    tab.click("Find")
     tab.click(f"Erase {mount}/leaked")
     tab.page.get_by_label("to confirm").fill("leaked")
     tab.click("Erase")
     expect(tab.page.get_by_role("table", name="Removed secrets").locator("tbody tr")).to_have_count(2)
     assert api.send("DELETE", f"sys/trash/secrets/{mount}/leaked")[0] == 404
     tab.page.get_by_label("Select all").check()
-    for name in ("Restore", "Show plan", "Apply"):
-        tab.click(name)
-    tab.expect_status("Returned 2 secrets")
+    tab.click("Restore")
+    tab.click("Restore")
+    tab.expect_status("Restored 2 entries")
     assert list_live(api, mount, "a", "b", "leaked") == ["a", "b"]

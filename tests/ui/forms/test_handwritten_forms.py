@@ -20,7 +20,7 @@ NO_CASE = {
     **dict.fromkeys(("audit/enable.js", "database/connect.js", "mount_enable.js"), _NEW),
     **dict.fromkeys(("connect/guide.js", "namespaces/tree.js", "people/add.js", "pki/setup_role.js"), _NEW),
     **dict.fromkeys(("audit/search.js", "backups/drill.js", "database/credentials.js", "generic/action.js"), _ACTION),
-    **dict.fromkeys(("home/grants.js", "kv/bulk.js", "kv/history.js", "kv/trash.js", "login.js"), _ACTION),
+    **dict.fromkeys(("home/grants.js", "kv/bulk.js", "kv/history.js", "trash/index.js", "login.js"), _ACTION),
     **dict.fromkeys(("mfa/enroll.js", "pki/issue.js", "search.js", "setup/initialize.js", "setup/unseal.js"), _ACTION),
     **dict.fromkeys(("share/create.js", "sites/link.js", "sites/secondary.js", "sites/switchover.js"), _ACTION),
     **dict.fromkeys(("approle/index.js", "tokens/create.js", "tokens/index.js", "transit/workbench.js"), _ACTION),

@@ -1,4 +1,4 @@
-"""The dialogs that delete a secret, a mount or a namespace say whether it stays in the trash, and can erase it."""
+"""The dialogs that delete a secret, key, mount or namespace say whether it stays in the trash, and can erase it."""
 
 from typing import NamedTuple
 
@@ -25,6 +25,11 @@ def create_item(api, kind):
         api.write(f"sys/mounts/{name}", type="kv-v2")
         api.write(f"{name}/data/a", data={"k": "v"})
         return Item("a", f"{name}/a?view=metadata", "Delete all versions", "Delete", f"sys/trash/secrets/{name}/a")
+    if kind == "key":
+        api.write(f"sys/mounts/{name}", type="transit")
+        api.write(f"{name}/keys/a")
+        api.write(f"{name}/keys/a/config", deletion_allowed=True)
+        return Item("a", f"{name}/keys/a", "Delete", "Delete", f"sys/trash/keys/{name}/keys/a")
     path = f"{kind}/{name}"
     if kind == "namespaces":
         api.write(f"sys/{path}")
@@ -40,7 +45,7 @@ def open_dialog(tab, item):
     return tab.page.get_by_role("dialog")
 
 
-@pytest.mark.parametrize("kind", ["secret", "mounts", "auth", "namespaces"])
+@pytest.mark.parametrize("kind", ["secret", "key", "mounts", "auth", "namespaces"])
 @pytest.mark.parametrize("should_erase", [False, True])
 def test_dialog_says_whether_the_item_stays_in_the_trash(tab, api, kind, should_erase):
     item = create_item(api, kind)
@@ -55,7 +60,7 @@ def test_dialog_says_whether_the_item_stays_in_the_trash(tab, api, kind, should_
 
 def test_dialog_says_that_a_deletion_is_final_without_an_undo_window(open_tab, api):
     tab = open_tab()
-    tab.page.route("**/v1/sys/trash", lambda route: route.fulfill(json={"data": {"undo_window": 0}}))
+    tab.page.route("**/v1/sys/trash?*", lambda route: route.fulfill(json={"data": {"undo_window": 0}}))
     tab.log_in(api.token)
     dialog = open_dialog(tab, create_item(api, "mounts"))
     expect(dialog).to_contain_text(FINAL)
@@ -73,6 +78,23 @@ def test_dialog_offers_no_erasure_that_the_token_may_not_request(open_tab, api, 
     dialog = open_dialog(tab, item)
     expect(dialog).to_contain_text(text)
     expect(dialog.get_by_label(ERASE)).to_have_count(0)
+
+
+@pytest.mark.parametrize(
+    ("data", "metadata", "text"),
+    [
+        ('"read"', '"list"', "Your token may not restore it"),
+        ('"read", "create"', '"list"', "You can restore it under Trash."),
+        ('"read", "create"', '"update"', "/a under Trash."),
+    ],
+)
+def test_dialog_promises_only_a_restore_that_the_token_could_do(open_tab, api, data, metadata, text):
+    item = create_item(api, "secret")
+    rules = f'path "+/data/*" {{ capabilities = [{data}] }}\n'
+    rules += f'path "+/metadata/*" {{ capabilities = ["read", "delete", {metadata}] }}'
+    tab = open_tab()
+    tab.log_in(api.create_token(rules))
+    expect(open_dialog(tab, item)).to_contain_text(text)
 
 
 def test_retry_of_a_failed_erasure_spares_the_mount_that_has_taken_the_path(open_tab, api):

@@ -1,20 +1,25 @@
-// The dialog that deletes a secret, a mount or a namespace. It says whether the server keeps the item in its trash.
+// The dialog that deletes something that has a trash. It says how long the item stays there, and who can restore it.
 
-import { loadCapabilities, PREVIEW, read, send } from "../api.js";
+import { PREVIEW, read, send } from "../api.js";
 import { formatDuration } from "../format.js";
-import { h } from "../render.js";
 import { Field } from "./basics.js";
 import { confirmAction, IRREVERSIBLE } from "./dialog.js";
 
 // The dialog has said this, and an erasure makes it untrue.
 const TRASH_WARNING = /^.* (stays in the trash for|is erased permanently).*/;
 
-/** Return the server's undo window in seconds, or null if it is unknown. */
-const loadUndoWindow = () =>
-	read("sys/trash", {}, null, PREVIEW).then(
-		(data) => data?.undo_window ?? null,
-		() => null,
+/** Return the server's undo window, and what the token could do with an entry. An unknown member is missing. */
+const loadOutlook = (entry) =>
+	read("sys/trash", entry, null, PREVIEW).then(
+		(data) => data ?? {},
+		() => ({}),
 	);
+
+function describeRestore({ can_restore: canRestore, is_listed: isListed }, { path }) {
+	if (canRestore === undefined) return "";
+	if (!canRestore) return " Your token may not restore it, so you would have to ask an administrator.";
+	return isListed ? " You can restore it under Trash." : ` To restore it, enter ${path} under Trash.`;
+}
 
 const describeStay = (seconds) =>
 	seconds === null
@@ -23,12 +28,13 @@ const describeStay = (seconds) =>
 
 /**
  * Ask for confirmation, and delete `path`. Resolves to a sentence that says where the item is, or to null if it was not
- * deleted. `erase` is the request that erases it from the trash, which needs `delete` and `sudo` unless `canErase` is given.
- * @param {{title: string, text: string, action: string, name: string, path: string, restoreHint: any,
- *   erase: {path: string, query?: object}, canErase?: boolean}} options
+ * deleted. `entry` is what the trash will call it, and `erase` the request that erases it from there.
+ * @param {{title: string, text: string, action: string, name: string, path: string,
+ *   entry: {kind: string, path: string}, erase: {path: string, query?: object}}} options
  */
-export async function confirmDeletion({ path, restoreHint, erase, canErase, ...options }) {
-	const [seconds, can] = await Promise.all([loadUndoWindow(), loadCapabilities([erase.path])]);
+export async function confirmDeletion({ path, entry, erase, ...options }) {
+	const outlook = await loadOutlook(entry);
+	const seconds = outlook.undo_window ?? null;
 	const state = { shouldErase: false, isDeleted: false, isErased: seconds === 0 };
 	async function run() {
 		const { shouldErase } = state;
@@ -42,10 +48,10 @@ export async function confirmDeletion({ path, restoreHint, erase, canErase, ...o
 		Object.assign(state, { isErased: true, isDeferred: Boolean(response.warnings) });
 	}
 	const outcome = () =>
-		seconds === 0 || state.shouldErase ? IRREVERSIBLE : [describeStay(seconds), seconds && [" ", restoreHint]];
+		seconds === 0 || state.shouldErase ? IRREVERSIBLE : describeStay(seconds) + describeRestore(outlook, entry);
 	const fields = () =>
 		seconds > 0 &&
-		(canErase ?? can(erase.path, "delete", "sudo")) &&
+		outlook.can_erase &&
 		Field({
 			id: "confirm-erase",
 			label: "Erase it permanently instead",
@@ -58,6 +64,3 @@ export async function confirmDeletion({ path, restoreHint, erase, canErase, ...o
 	if (state.isDeferred) return "It is not erased yet.";
 	return state.isErased ? "It is erased permanently." : describeStay(seconds);
 }
-
-/** Draw the `restoreHint` of an item that only the CLI and the API restore. */
-export const RestoreCommand = (group) => [h("code", null, `strongroom ${group} restore`), " restores it."];

@@ -3,7 +3,7 @@
 import { loadCapabilities, read, send } from "../api.js";
 import { catalog, loadDocument, refreshMounts } from "../catalog.js";
 import { Button } from "../components/basics.js";
-import { confirmDeletion, RestoreCommand } from "../components/deletion.js";
+import { confirmDeletion } from "../components/deletion.js";
 import { createForm } from "../components/form.js";
 import { Empty, Page, Section } from "../components/page.js";
 import { Record } from "../components/record.js";
@@ -117,7 +117,7 @@ async function confirmDisable(mount) {
 		action: "Disable",
 		name: mount.path.replace(/^auth\/|\/$/g, ""),
 		path,
-		restoreHint: RestoreCommand(mount.isAuth ? "auth" : "secrets"),
+		entry: { kind: mount.isAuth ? "auth" : "mount", path: mount.path },
 		erase: { path: path.replace("sys/", "sys/trash/"), query: { accessor: mount.accessor } },
 	});
 	if (!outcome) return;

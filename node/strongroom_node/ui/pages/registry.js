@@ -224,6 +224,13 @@ export const PAGES = [
 		load: () => import("./share/create.js"),
 	},
 	{
+		id: "trash",
+		path: "sys/trash",
+		endpoint: "sys/trash/entries",
+		menu: { group: "Secrets", title: "Trash", icon: "trash", keywords: "deleted restore erase undo recover" },
+		load: () => import("./trash/index.js"),
+	},
+	{
 		id: "namespaces",
 		path: "sys/namespaces/",
 		matches: (path) => /^sys\/namespaces(\/[^/]+\/?)?$/.test(path),
@@ -307,6 +314,7 @@ export const PAGES = [
 			"secret/team/db?view=access",
 			"secret/team/?view=access",
 			"secret/shop/?view=compare",
+			"secret/?view=trash",
 			"cubbyhole/",
 		],
 	},

@@ -57,6 +57,20 @@ def create_sample(api: API) -> None:
     api.write("identity/group", name="payments", policies=["team"], member_entity_ids=[alice])
     api.write("sys/auth/approle", type="approle", description="Services")
     api.write("auth/approle/role/orders", token_policies="team", token_ttl="1h")
+    fill_trash(api)
+
+
+def fill_trash(api: API) -> None:
+    """Delete one item of each kind. The secret's path is in use again."""
+    api.write("sys/namespaces/marketing")
+    api.write("sys/auth/contractors", type="userpass")
+    api.write("sys/mounts/billing", type="kv-v2")
+    api.write("transit/keys/invoices")
+    api.write("transit/keys/invoices/config", deletion_allowed=True)
+    for path in ("sys/namespaces/marketing", "sys/auth/contractors", "sys/mounts/billing", "transit/keys/invoices"):
+        api.send("DELETE", path)
+    api.send("DELETE", "secret/metadata/smtp")
+    api.write("secret/data/smtp", data={"token": MARKED_SECRET})
 
 
 def create_long_names(api: API) -> list[str]:

@@ -174,11 +174,11 @@ export async function confirmTransfer(folder, /** @type {any[]} */ items, { isCo
 }
 
 /** Format milliseconds for a `datetime-local` field. */
-export const formatLocalTime = (/** @type {number} */ time) =>
+const formatLocalTime = (/** @type {number} */ time) =>
 	new Date(time - new Date(time).getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace(/:00$/, "");
 
 /** Describe a change in a plan of `sys/undo`. */
-export function describeChange({ restored_from: source, action, version, new_version: next }) {
+function describeChange({ restored_from: source, action, version, new_version: next }) {
 	const actions = {
 		roll_back: `write version ${version} again, as version ${next}`,
 		undelete: `undelete version ${version}`,
@@ -225,7 +225,8 @@ async function planReturn(items, to) {
 }
 
 /** Return secrets and folders to their paths and their state at a time that the user enters. */
-export function confirmReturn(/** @type {{path: string}[]} */ items, value = formatLocalTime(Date.now() - HOUR_MS)) {
+export function confirmReturn(/** @type {{path: string}[]} */ items) {
+	const value = formatLocalTime(Date.now() - HOUR_MS);
 	async function plan(text) {
 		const to = new Date(text).toISOString();
 		const { moves, plans, problems, isTooLarge, warnings } = await planReturn(items, to);
@@ -310,7 +311,7 @@ export async function confirmDeletion(folder, /** @type {any[]} */ items) {
 	if (!due.length) return announce("The selection has no secret that your token can delete.", "warning");
 	const count = pluralize(due.length, "secret");
 	const effect = folder.isVersioned
-		? "Applications can no longer read them. They stay in the trash, where they can be undeleted."
+		? "Applications can no longer read them. They stay in the trash, where a token with update on undelete/ can undelete them."
 		: "This mount keeps no versions.";
 	const plan = () => [PlanTable(rows.map((row) => ({ ...row, text: describeDeletion(row) }))), h("p", null, effect)];
 	const batch = createBatch();

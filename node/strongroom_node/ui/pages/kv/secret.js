@@ -191,7 +191,7 @@ async function requestDeletion(secret, may, version) {
 		return reload();
 	}
 	const name = canUndoDeletion(secret, may) ? null : secret.name.split("/").at(-1);
-	const text = `This mount keeps no versions.${name ? "" : " You can undo the deletion only until your next change in this tab."}`;
+	const text = `This mount keeps no versions.${name ? "" : " Only Undo on the next page brings it back: once you leave that page, it is lost."}`;
 	if (await confirmAction({ ...question, text, name })) navigate(secret.folder);
 }
 

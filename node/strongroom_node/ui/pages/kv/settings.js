@@ -84,9 +84,8 @@ export async function openMetadata(page, secret) {
 			action: "Delete",
 			name: secret.name.split("/").at(-1),
 			path: secret.api.metadata,
-			restoreHint: "Restore it under Trash in its folder.",
+			entry: { kind: "secret", path: secret.path },
 			erase: { path: `sys/trash/secrets/${secret.path}` },
-			canErase: may.destroy,
 		});
 		if (!outcome) return;
 		announce(`Deleted ${secret.name}. ${outcome}`);

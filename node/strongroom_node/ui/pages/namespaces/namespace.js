@@ -3,7 +3,7 @@
 import { list, loadCapabilities, PREVIEW, read, write } from "../../api.js";
 import { refreshNamespaces } from "../../catalog.js";
 import { Button, Muted, Notice } from "../../components/basics.js";
-import { confirmDeletion, RestoreCommand } from "../../components/deletion.js";
+import { confirmDeletion } from "../../components/deletion.js";
 import { confirmAction } from "../../components/dialog.js";
 import { TextField } from "../../components/job_form.js";
 import { Empty, Page, Section, splitCrumbs } from "../../components/page.js";
@@ -54,7 +54,7 @@ async function deleteNamespace({ name, record, usage, once }) {
 		action: "Delete",
 		name,
 		path: NAMESPACES + name,
-		restoreHint: RestoreCommand("namespace"),
+		entry: { kind: "namespace", path: `${name}/` },
 		erase: { path: `sys/trash/namespaces/${name}`, query: { id: record.id } },
 	});
 	if (!outcome) return;

@@ -1,8 +1,8 @@
 // The page of a key: the operations that its type supports and the token may use, its versions and its settings.
 
-import { loadCapabilities, read, remove } from "../../api.js";
+import { loadCapabilities, read } from "../../api.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
-import { confirmAction } from "../../components/dialog.js";
+import { confirmDeletion } from "../../components/deletion.js";
 import { Page, Section } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Properties } from "../../components/table.js";
@@ -14,10 +14,19 @@ import { OPERATIONS } from "./operations.js";
 import { confirmRotation, Versions } from "./versions.js";
 import { createWorkbench } from "./workbench.js";
 
-async function confirmDeletion({ mount, path }, name) {
-	const text = `Nothing that ${name} encrypted can be decrypted again, and its signatures and HMACs cannot be verified here.`;
-	const run = () => remove(path).then(() => announce(`Deleted ${name}.`));
-	if (await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name, run })) navigate(mount.path);
+async function deleteKey({ mount, path }, name) {
+	const outcome = await confirmDeletion({
+		title: `Delete ${name}?`,
+		text: `Without ${name}, nothing that it encrypted can be decrypted, and its signatures and HMACs cannot be verified here.`,
+		action: "Delete",
+		name,
+		path,
+		entry: { kind: "key", path },
+		erase: { path: `sys/trash/keys/${path}` },
+	});
+	if (!outcome) return;
+	announce(`Deleted ${name}. ${outcome}`);
+	navigate(mount.path);
 }
 
 const Settings = (key) =>
@@ -59,7 +68,7 @@ export async function openKey(page, name) {
 			Button({ href: link(path, { view: "all" }) }, "All operations"),
 			key.deletion_allowed &&
 				can(path, "delete") &&
-				Button({ kind: "danger", icon: "trash", onclick: () => confirmDeletion(page, name) }, "Delete"),
+				Button({ kind: "danger", icon: "trash", onclick: () => deleteKey(page, name) }, "Delete"),
 		],
 	};
 	const edit = can(configPath, "update") && Button({ icon: "edit", href: link(path, { view: "edit" }) }, "Edit");
