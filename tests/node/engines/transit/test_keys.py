@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from support.harness.mounted import json_of
 
-from strongroom_node.engines.transit import record, trash
+from strongroom_node.engines.transit import record
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
 from strongroom_node.sdk.errors import BadRequest
 
@@ -217,15 +217,13 @@ async def test_trim_above_min_decryption_version_is_rejected(transit):
     assert "must be positive" in await transit.expect_error("update", "keys/k/trim", min_available_version=0)
 
 
-async def test_delete_requires_deletion_allowed_and_removes_all_records_with_its_erasure(transit):
+async def test_delete_requires_deletion_allowed_and_removes_all_records(transit):
     await transit.key(auto_rotate_period=3600)
     await transit.post("keys/k/rotate")
     error = await transit.expect_error("delete", "keys/k")
     assert error == "error deleting policy k: deletion is not allowed for this key"
     await transit.post("keys/k/config", deletion_allowed=True)
-    await transit.request("delete", "keys/k")
-    assert [key.partition("/")[0] for key in transit.view.walk()] == ["trash", "version", "version"]
-    await trash.erase_keys(transit.engine, [transit.view.walk()[0]])
+    assert "erased permanently" in (await transit.request("delete", "keys/k")).warnings[0]
     assert transit.view.walk() == []
 
 
