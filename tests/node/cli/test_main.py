@@ -102,7 +102,7 @@ def test_help_flag_after_a_double_dash_is_an_argument(strongroom, vault: FakeVau
 def test_unknown_command_suggests_similar_ones(strongroom) -> None:
     outcome = strongroom("staus")
     assert (outcome.code, outcome.out) == (127, "")
-    assert outcome.err.startswith('Unknown command "staus". Did you mean status?\n\nUsage: vault <command>')
+    assert outcome.err.startswith('Unknown command "staus". Did you mean status or trash?\n\nUsage: vault <command>')
     outcome = strongroom("kv", "gett")
     assert (outcome.code, outcome.out) == (1, "")
     assert 'Unknown command "gett". Did you mean get?' in outcome.err

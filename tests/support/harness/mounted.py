@@ -123,6 +123,9 @@ class System:
     def _get_entry_bytes_max(self) -> int:
         return VALUE_BYTES_MAX
 
+    async def _withdraw_shares(self, _is_erased):
+        """Do nothing, because an engine on its own has no share links."""
+
     def undo_window(self) -> float:
         return 0.0
 
