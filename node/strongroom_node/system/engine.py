@@ -1,9 +1,11 @@
 """The engine mounted at `sys/`, which is passed to the handlers of its paths."""
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.services import NodeServices
 from strongroom_node.namespaces.ledger import ByteLimitExceeded
+from strongroom_node.namespaces.pipeline import RoomMaker
 from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
@@ -12,7 +14,6 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sync.client import ClientCache
 from strongroom_node.system.openapi.cache import DocumentCache
 from strongroom_node.system.scans import ScanScheduler
-from strongroom_node.system.trash.reclaim import TrashReclaimer
 from strongroom_storage.errors import NotActive
 
 if TYPE_CHECKING:
@@ -34,7 +35,12 @@ class SystemEngine(CachingEngine):
     """
 
     def __init__(
-        self, context: MountContext, runtime: NamespaceRuntime, core: Core | None, shared: SharedSystemState
+        self,
+        context: MountContext,
+        runtime: NamespaceRuntime,
+        core: Core | None,
+        shared: SharedSystemState,
+        create_reclaimer: Callable[[SystemEngine], RoomMaker],
     ) -> None:
         """Set up the engine. `core` is None in a worker process, and in every namespace but root."""
         super().__init__(context)
@@ -45,7 +51,7 @@ class SystemEngine(CachingEngine):
         self.scans = shared.scan_scheduler
         self.openapi_cache = shared.openapi_cache
         self.sync_clients = ClientCache()
-        self._reclaimer = TrashReclaimer(self)
+        self._reclaimer = create_reclaimer(self)
 
     async def make_room(self, request: Request, error: ByteLimitExceeded) -> None:
         """Erase superseded entries of a descendant's trash, so that its write fits. Raises TooManyRequests."""

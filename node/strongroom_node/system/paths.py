@@ -62,6 +62,7 @@ from strongroom_node.system.trash import keys as trash_keys
 from strongroom_node.system.trash import mounts as trash_mounts
 from strongroom_node.system.trash import namespaces as trash_namespaces
 from strongroom_node.system.trash import secrets as trash_secrets
+from strongroom_node.system.trash.reclaim import TrashReclaimer
 from strongroom_node.system.usage import busiest as usage_busiest
 from strongroom_node.system.usage import lease_owners, namespace_limits
 from strongroom_node.system.usage import reports as usage_reports
@@ -168,7 +169,7 @@ def declare_system_type(runtime: NamespaceRuntime, core: Core | None, shared: Sh
     return EngineType(
         name="system",
         summary="Endpoints for control, policy and debugging.",
-        create=lambda context: SystemEngine(context, runtime, core if is_root else None, shared),
+        create=lambda context: SystemEngine(context, runtime, core if is_root else None, shared, TrashReclaimer),
         paths=PATHS if is_root else TENANT_PATHS,
         periodic=_run_periodic_work,
         periodic_during_takeover_hold=_run_periodic_work,

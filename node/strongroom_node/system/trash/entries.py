@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 PAGE_ENTRIES_DEFAULT: Final = 100
 PAGE_ENTRIES_MAX: Final = 1000
-"""Each entry of a page costs about ten access decisions, so a full page takes about 0.1 s."""
+"""Each entry of a page costs about ten access decisions, so a full page takes about 0.3 s."""
 
 _KINDS: Final = tuple(kind.value for kind in EntryKind)
 

@@ -75,7 +75,7 @@ class TrashSource[R](ABC):
 
     @abstractmethod
     def may_restore(self, caller: KVCaller, path: str, entry: TrashEntry[R] | None) -> bool:
-        """Return whether the caller may restore an entry at its own path. None stands for what is there now."""
+        """Return whether the caller may restore an entry at its own path. None means what is there now."""
 
     @abstractmethod
     def may_erase(self, caller: KVCaller, path: str) -> bool:

@@ -13,6 +13,7 @@ from strongroom_node.engines.kv.trash import remove_secret
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.internal import trash
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
+from strongroom_node.system.trash.engine_source import EngineSource
 
 ENTRIES = "sys/trash/entries"
 KINDS = {
@@ -157,6 +158,26 @@ async def test_pages_have_each_entry_once(filled, monkeypatch, limit):
         assert 0 < len(data["entries"]) <= limit
         entries += data["entries"]
     assert (entries, len(entries)) == (await list_entries(filled), 11)
+
+
+@pytest.mark.parametrize("path", ["secret/api", "transit/keys/orders"])
+@pytest.mark.parametrize("moment", ["before", "during"])
+async def test_mount_that_is_being_disabled_neither_lists_nor_restores_its_entries(filled, monkeypatch, path, moment):
+    (entry,) = await list_entries(filled, path=path)
+    mounts = filled.core.components.mounts
+    mount = mounts.get(path.partition("/")[0] + "/")
+    select_entry = EngineSource.select_entry
+
+    async def taint_first(*arguments):
+        await mounts.replace(mount, replace(mount, tainted=True))
+        return await select_entry(*arguments)
+
+    if moment == "during":
+        monkeypatch.setattr(EngineSource, "select_entry", taint_first)
+    else:
+        await mounts.replace(mount, replace(mount, tainted=True))
+    await filled.expect_error("update", entry["api_path"], dry_run=moment == "before")
+    assert await list_paths(filled, path=path) == []
 
 
 async def test_expired_entries_are_not_listed(filled):

@@ -1,6 +1,7 @@
 """A write at `max_bytes` erases superseded entries of the trash, only if it then fits, and nothing else."""
 
 import asyncio
+from contextvars import Context
 
 import pytest
 from support.harness.audit import read_audit_entries, run_audited_node, wait_for_entries
@@ -10,6 +11,7 @@ from strongroom_node.namespaces import descendants
 from strongroom_node.sdk.errors import TooManyRequests
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.system.trash import reclaim
+from strongroom_node.system.trash.mounts import MountSource
 
 VALUE = "x" * 20_000
 
@@ -182,6 +184,36 @@ async def test_superseded_key_or_mount_with_keys_stays(node, path):
         await node.request("update", "t/transit/keys/k/config", deletion_allowed=True)
     await limit(node)
     await expect_rejection(node, value="v")
+
+
+@pytest.mark.parametrize(("mount_type", "record"), [("transit", ""), ("kv", "version/a")])
+async def test_superseded_mount_without_a_key_makes_room(node, mount_type, record):
+    await create_tenant(node)
+    for _ in range(9):
+        node.time += 1
+        await node.request("update", "t/sys/mounts/ci", type=mount_type)
+        if record:
+            await node.request("update", f"t/ci/{record}", k="v")
+        await node.request("delete", "t/sys/mounts/ci")
+    await limit(node)
+    await write(node, value="v")
+
+
+async def test_namespace_that_is_locked_after_the_search_keeps_its_trash(node, monkeypatch):
+    await create_tenant(node, "t/ci")
+    for _ in range(2):
+        await run_job(node, "mount", "t/ci/")
+    await limit(node)
+    measure = MountSource.measure_disposable
+
+    async def lock_first(*arguments):
+        await asyncio.create_task(lock(node, "t/ci/"), context=Context())
+        return await measure(*arguments)
+
+    monkeypatch.setattr(MountSource, "measure_disposable", lock_first)
+    assert isinstance(await node.expect_error("update", "t/kv/data/new", data={"k": "v"}), TooManyRequests)
+    await node.request("update", "sys/namespaces/api-lock/unlock/t/ci")
+    assert len(await list_ids(node, "t/ci/")) == 2
 
 
 @pytest.mark.parametrize("step", ["login", "wrap", "cubbyhole"])

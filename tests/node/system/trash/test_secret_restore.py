@@ -102,7 +102,9 @@ async def test_restore_at_another_path_needs_what_a_move_needs(node, rules):
     assert isinstance(error, PermissionDenied)
 
 
-@pytest.mark.parametrize(("name", "to"), [("team/", ""), ("team/db", "secret/team/"), ("team/db", "other/db")])
+@pytest.mark.parametrize(
+    ("name", "to"), [("team/", "secret/new"), ("team/db", "secret/team/"), ("team/db", "other/db")]
+)
 async def test_folder_or_another_mount_is_rejected(node, name, to):
     await node.request("update", "sys/mounts/other", type="kv-v2")
     await delete(node)
