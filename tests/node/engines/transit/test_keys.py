@@ -223,7 +223,7 @@ async def test_delete_requires_deletion_allowed_and_removes_all_records(transit)
     error = await transit.expect_error("delete", "keys/k")
     assert error == "error deleting policy k: deletion is not allowed for this key"
     await transit.post("keys/k/config", deletion_allowed=True)
-    assert await transit.request("delete", "keys/k") is None
+    assert "erased permanently" in (await transit.request("delete", "keys/k")).warnings[0]
     assert transit.view.walk() == []
 
 
