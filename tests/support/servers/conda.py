@@ -31,6 +31,7 @@ ENVIRONMENTS = {
     "valkey": ("valkey-server=9",),
     "postgresql-13": ("postgresql=13",),
     "postgresql-18": ("postgresql=18",),
+    "encryption": ("age=1.3.1", "go-sops=3.13.1"),
     "actionlint": ("actionlint=1.7",),
     "javascript": ("biome=2.4.10", "typescript=5.9.3"),
 }
