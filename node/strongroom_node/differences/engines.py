@@ -314,6 +314,15 @@ EXISTING_KEY_TYPE: Final = Difference(
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
 )
+EARLY_TRIM: Final = Difference(
+    request="Trim an exportable AES-GCM transit key that is not derived, within an hour of creating the oldest version "
+    "that stays",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 ROOT_CA_TTL: Final = Difference(
     request="Generate a root CA with a `ttl` above the server's maximum, on a mount without its own",
     strongroom="Accepted, with that TTL",

@@ -1,5 +1,6 @@
 """Probes of secrets engines."""
 
+import secrets
 from datetime import UTC, datetime, timedelta
 
 import trustme
@@ -230,6 +231,20 @@ def prepare_batch_associated_data(source):
     body = {"batch_input": [{"plaintext": "YQ=="}], "associated_data": "YQ=="}
     source.post("sys/mounts/batch-aad", type="transit")
     return observe_post("batch-aad/encrypt/a", **body)
+
+
+@probe(engines.EARLY_TRIM)
+def prepare_early_trim(source):
+    source.post("sys/mounts/early-trim", type="transit")
+
+    def observe(server):
+        name = f"early-trim/keys/{secrets.token_hex(4)}"  # a takeover must not carry a key that Vault has trimmed
+        server.post(name, exportable=True)
+        server.post(f"{name}/rotate")
+        server.post(f"{name}/config", min_decryption_version=2, min_encryption_version=2)
+        return describe_status(server.status("POST", f"{name}/trim", min_available_version=2))
+
+    return observe
 
 
 @probe(engines.EXISTING_KEY_TYPE)

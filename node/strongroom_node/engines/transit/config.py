@@ -80,6 +80,8 @@ async def trim(engine: TransitEngine, request: Request) -> Response | None:
         if before is None:
             raise BadRequest("invalid key name")
         after, trimmed_versions = record.trim_versions(before, version_number)
+        if trimmed_versions:
+            record.require_caches_expired(after, engine.now())
         if after != before:
             KEYS.put(tx, name, before, after)
             delete_versions(tx, before, trimmed_versions)

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_client.common.transit_cache import CACHE_SECONDS_MAX, CACHEABLE_CIPHERS
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
@@ -216,6 +217,19 @@ def trim_versions(key: TransitKey, version_number: int) -> tuple[TransitKey, ran
     return msgspec.structs.replace(
         key, min_available_version=version_number, creation_times=key.creation_times[len(trimmed_versions) :]
     ), trimmed_versions
+
+
+def require_caches_expired(trimmed_key: TransitKey, now: int) -> None:
+    """Raise BadRequest if a client that caches the key may still encrypt with a version that a trim has removed."""
+    if not trimmed_key.exportable or trimmed_key.derived or trimmed_key.type not in CACHEABLE_CIPHERS:
+        return
+    wait_seconds = CACHE_SECONDS_MAX - (now - trimmed_key.creation_times[0]) // MICROSECONDS
+    if wait_seconds > 0:
+        raise BadRequest(
+            f"version {trimmed_key.first_version} is less than an hour old, so a client that caches this exportable "
+            f"key may still encrypt with an older one: wait {wait_seconds} seconds, count the ciphertexts of older "
+            "versions again, and then trim"
+        )
 
 
 def validate_rotation_period(seconds: float) -> int:
