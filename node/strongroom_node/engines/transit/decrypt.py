@@ -23,6 +23,7 @@ from strongroom_node.engines.transit.batch import (
     run_external_batch,
     run_single_job,
 )
+from strongroom_node.engines.transit.context_warning import warn_of_ignored_context
 from strongroom_node.engines.transit.crypto.material import KeyVersion
 from strongroom_node.engines.transit.encrypt import (
     ASSOCIATED_DATA_ERROR_PREFIX,
@@ -157,6 +158,7 @@ def _parse_single_item(request: Request) -> DecryptItem:
     )
 
 
+@warn_of_ignored_context
 async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
     """Decrypt one ciphertext or a batch."""
     if is_batch(request):
@@ -205,6 +207,7 @@ def _rewrap_item(item: DecryptItem, ciphertext_and_target: tuple[ParsedCiphertex
     return target.encrypt(plaintext, context, associated_data, item.encrypt_padding_scheme)
 
 
+@warn_of_ignored_context
 async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     """Re-encrypt ciphertexts without revealing the plaintexts to the caller."""
     items = parse_items(request, DecryptItem) if is_batch(request) else [_parse_single_item(request)]

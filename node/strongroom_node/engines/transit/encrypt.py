@@ -23,6 +23,7 @@ from strongroom_node.engines.transit.batch import (
     run_external_batch,
     run_single_job,
 )
+from strongroom_node.engines.transit.context_warning import warn_of_ignored_context
 from strongroom_node.engines.transit.crypto.asymmetric import PADDING_SCHEMES
 from strongroom_node.engines.transit.crypto.material import KeyVersion, RandomBytesFunction
 from strongroom_node.engines.transit.engine import TransitEngine
@@ -120,6 +121,7 @@ class ExternalEncryptor:
         )
 
 
+@warn_of_ignored_context
 async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     """Encrypt one plaintext or a batch."""
     if is_batch(request):
@@ -215,6 +217,7 @@ def key_exists(engine: TransitEngine, request: Request) -> bool:
     return engine.get_key(request.fields["name"]) is not None
 
 
+@warn_of_ignored_context
 async def generate_data_key(engine: TransitEngine, request: Request) -> Response | None:
     """Generate a data key and return it encrypted, and also in plaintext if the URL requests that."""
     output_type = request.fields["plaintext"]

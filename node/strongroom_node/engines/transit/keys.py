@@ -7,6 +7,7 @@ import msgspec
 
 from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.certificates import format_chain
+from strongroom_node.engines.transit.context_warning import warn_of_ignored_context
 from strongroom_node.engines.transit.crypto.asymmetric import Ed25519Version, format_public_key
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, generate_key_id, put_new_version
 from strongroom_node.engines.transit.key_types import (
@@ -192,6 +193,7 @@ def _describe_version(engine: TransitEngine, key: TransitKey, version_number: in
     }
 
 
+@warn_of_ignored_context
 async def read(engine: TransitEngine, request: Request) -> Response | None:
     """Return the settings and versions of a key."""
     context = decode_base64_field(request.get("context"), CONTEXT_ERROR_PREFIX)
@@ -200,6 +202,7 @@ async def read(engine: TransitEngine, request: Request) -> Response | None:
     return None if key is None else Response(data=describe_key(engine, name, key, context))
 
 
+@warn_of_ignored_context
 async def create(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key. An existing key is left unchanged, and described with a warning if it is of the requested kind."""
     name = validate_name(request.fields["name"])

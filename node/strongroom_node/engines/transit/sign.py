@@ -22,6 +22,7 @@ from strongroom_node.engines.transit.batch import (
     run_job,
     run_single_job,
 )
+from strongroom_node.engines.transit.context_warning import warn_of_ignored_context
 from strongroom_node.engines.transit.crypto.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.crypto.external import ExternalVersion
 from strongroom_node.engines.transit.crypto.signature_options import (
@@ -103,6 +104,7 @@ def _verify_item(
     return {"valid": version.derive_for_context(key, context).verify(data, signature, options)}
 
 
+@warn_of_ignored_context
 async def sign(engine: TransitEngine, request: Request) -> Response | None:
     """Sign one input or a batch."""
     options = parse_signature_options(request)
@@ -218,6 +220,7 @@ def _create_external_verifier(
     return verify_item
 
 
+@warn_of_ignored_context
 async def verify(engine: TransitEngine, request: Request) -> Response | None:
     """Verify signatures or HMACs. A mismatch is a normal result, not an error."""
     options = parse_signature_options(request)
