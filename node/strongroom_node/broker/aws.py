@@ -82,7 +82,12 @@ async def _serve_program(password: bytes, sources: SecretSources, path: str, cal
 
 
 async def _fetch_document(sources: SecretSources, path: str) -> dict[str, str]:
-    loan = await sources.borrow(path, _SUBJECT, {server_api.CORRELATION_HEADER: f"run -aws={quote(path)}"})
+    try:
+        loan = await sources.borrow(path, _SUBJECT, {server_api.CORRELATION_HEADER: f"run -aws={quote(path)}"})
+    except RelayFailed as error:
+        if error.cause is Cause.SECRET_DENIED:  # its message names the broker, which this user has not requested
+            raise RelayFailed(error.cause, f"your token cannot read {path}", error.detail) from error
+        raise
     try:
         if loan.issued is None:
             raise RelayFailed(Cause.SECRET_MISSING, f"{_SUBJECT} is in a KV engine, which issues no sessions", path)

@@ -43,7 +43,7 @@ async def limit_server_time(seconds: float | None = None) -> AsyncIterator[None]
         async with asyncio.timeout(seconds or limits.SERVER_TIMEOUT_SECONDS):
             yield
     except (ClientError, TimeoutError) as error:
-        message = "the broker cannot use the Strongroom server"
+        message = "the Strongroom server cannot be used"
         raise RelayFailed(Cause.SERVER_UNAVAILABLE, message, str(error) or "it did not respond in time") from error
 
 

@@ -100,6 +100,13 @@ async def test_path_that_issues_no_credential_starts_nothing(bench, path, messag
     assert path in str(error.value)
 
 
+async def test_denied_source_is_named_without_mentioning_a_broker(bench, issuer):
+    bench.reader_token = await bench.create_token('path "other" { capabilities = ["read"] }')
+    with pytest.raises(BrokerFailed, match=f"^your token cannot read {SOURCE}: ") as error:
+        await start(bench)
+    assert "broker" not in str(error.value)
+
+
 async def test_leases_of_sessions_stay_because_the_sdks_can_still_use_them(bench, issuer):
     bench.reader_token = await bench.create_token(READ_SOURCE)
     async with bench.open_scope():
