@@ -46,7 +46,9 @@ from strongroom_node.auth.userpass import passwords
 from strongroom_node.problems import monitor
 from strongroom_node.sdk.internal import entry_points
 
-pytest.register_assert_rewrite(*(f"support.suites.{name}_suite" for name in ("client", "import", "object_store")))
+pytest.register_assert_rewrite(
+    *(f"support.suites.{name}_suite" for name in ("client", "import", "object_store", "transit"))
+)
 
 # Wall-clock deadlines fail on a busy machine, not on a slow function.
 settings.register_profile("default", deadline=None, suppress_health_check=[HealthCheck.too_slow])

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from strongroom_client.auth import approle, jwt, kubernetes, token
+    from strongroom_client.blocking import BlockingClient
     from strongroom_client.client import Client
     from strongroom_client.errors import ApprovalRequired, NotFound, OutcomeUnknown, RequestRejected
     from strongroom_client.lease import Lease
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "ApprovalRequired",
+    "BlockingClient",
     "Client",
     "Lease",
     "NotFound",
@@ -28,6 +30,7 @@ __all__ = [
 ]
 
 _MODULES = {
+    "BlockingClient": "blocking",
     "Client": "client",
     "Lease": "lease",
     "Secret": "secret",

@@ -1,11 +1,11 @@
-"""The async client for applications: read, write, lease and watch secrets."""
+"""The async client for applications: read, write, lease and watch secrets, and encrypt values."""
 
 import asyncio
 import contextlib
 import os
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from strongroom_client.auth.inline import InlineLogin
 from strongroom_client.auth.method import LoginMethod
@@ -29,7 +29,12 @@ from strongroom_client.secret import Secret
 from strongroom_client.session import Session
 from strongroom_client.settings import Settings, settings_from_environment
 from strongroom_client.token_renewer import TokenRenewer, log_error
+from strongroom_client.transit.api import TransitAPI
+from strongroom_client.transit.transit import Transit, create_key_cache
 from strongroom_client.watcher import POLL_SECONDS_DEFAULT, Watcher
+
+if TYPE_CHECKING:
+    from strongroom_client.transit.key_cache import KeyCache
 
 RETRIES_DEFAULT: Final = 6
 """Default number of retries per request. Their delays add up to 8 to 16 seconds, which outlasts a failover."""
@@ -86,6 +91,7 @@ class Client(Session):
         self._poll_seconds = poll_seconds
         self._watcher: Watcher | None = None
         self._tasks: list[asyncio.Task[None]] = []
+        self._key_caches: dict[tuple[str, str, float], KeyCache] = {}
         if self._renewer is not None:
             self.tokens = _ClosedTokenSource()
 
@@ -110,11 +116,13 @@ class Client(Session):
         await self.close()
 
     async def close(self) -> None:
-        """Stop the renewals and watches, and close the connections. The token is not revoked."""
+        """Stop the renewals and watches, drop the cached keys, and close the connections. The token is not revoked."""
         tasks, self._tasks, self._watcher = self._tasks, [], None
         for task in tasks:
             task.cancel()
         results = await asyncio.gather(*tasks, return_exceptions=True)
+        for cache in list(self._key_caches.values()):
+            await cache.clear()
         if self._renewer is not None:
             self.tokens = _ClosedTokenSource()
         await super().close()
@@ -171,6 +179,19 @@ class Client(Session):
         """Hold a dynamic secret for an `async with` block. With `parameters`, it is requested by a write."""
         fetch = partial(self.read, path) if parameters is None else partial(self.write, path, parameters)
         return hold_lease(self, self._get_watcher(), fetch)
+
+    def transit(self, mount: str = "transit", *, cache_seconds: float = 0) -> Transit:
+        """Return the methods that encrypt values with the keys of a transit mount. Raises SettingsInvalid.
+
+        By default, the server processes and audits each value. With `cache_seconds`, this process exports each key and
+        uses it for that long. Calls with equal arguments share one cache.
+        """
+        mount = mount.strip("/")
+        if cache_seconds == 0:
+            return Transit(TransitAPI(self, mount), None)
+        cache_id = self.settings.namespace, mount, cache_seconds  # `with_namespace` shares the table
+        cache = self._key_caches.setdefault(cache_id, create_key_cache(self.clock, cache_seconds))
+        return Transit(TransitAPI(self, mount), cache)
 
     async def watch(self, path: str) -> AsyncGenerator[Secret]:
         """Yield a secret now and after each change. Several changes in quick succession may arrive as one.

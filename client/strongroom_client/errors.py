@@ -15,7 +15,15 @@ class SettingsInvalid(ClientError):
 
 
 class ContentInvalid(ClientError):
-    """The content cannot be sent unchanged, so nothing was sent."""
+    """The content cannot be sent unchanged, or a value cannot be encrypted or decrypted. Nothing has changed."""
+
+
+class ItemInvalid(ContentInvalid):
+    """One of many values is invalid. `index` is its position, from 0."""
+
+    def __init__(self, message: str, *, index: int = 0) -> None:
+        super().__init__(message)
+        self.index = index
 
 
 class CredentialsUnavailable(ClientError):

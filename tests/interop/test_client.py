@@ -7,6 +7,7 @@ import pytest
 from support.servers.conda import find_program
 from support.servers.server import running_dev
 from support.suites.client_suite import ClientSuite
+from support.suites.transit_suite import TransitSuite
 
 from strongroom_client import Client, token
 
@@ -34,3 +35,8 @@ def name():
 
 class TestVault(ClientSuite):
     pass
+
+
+class TestVaultTransit(TransitSuite):
+    can_soft_delete = False
+    rewraps_with_associated_data = False

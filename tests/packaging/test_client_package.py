@@ -41,7 +41,7 @@ def build_wheel(directory: Path) -> Path:
 
 
 def test_the_package_exports_only_its_documented_names():
-    names = {"Client", "Secret", "Lease", "approle", "kubernetes", "jwt", "token"}
+    names = {"BlockingClient", "Client", "Secret", "Lease", "approle", "kubernetes", "jwt", "token"}
     assert set(strongroom_client.__all__) == names | {
         "RequestRejected",
         "NotFound",

@@ -1,0 +1,124 @@
+"""An event loop on a daemon thread, which synchronous code submits coroutines to."""
+
+import asyncio
+import concurrent.futures
+import os
+import selectors
+import socket
+import threading
+from collections.abc import Callable, Coroutine, Hashable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from typing import Any, override
+
+type ProcessID = tuple[int, int]
+
+_forks: list[None] = []
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=lambda: _forks.append(None))
+
+
+def get_process_id() -> ProcessID:
+    """Identify this process among its ancestors. A PID can be reused, and a fork in C may run no handler."""
+    return os.getpid(), len(_forks)
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    def __init__(self) -> None:
+        # A forked child shares an epoll instance with its parent, and could remove the parent's sockets from it.
+        super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+
+    @override
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        try:
+            return await super().getaddrinfo(host, port, **options)
+        except RuntimeError:  # executors stop with the main thread, before other threads and `atexit` handlers do
+            return socket.getaddrinfo(host, port, **options)
+
+
+class LoopThread:
+    """Runs coroutines for the threads of the process that created it. The first one starts the thread."""
+
+    def __init__(self) -> None:
+        self.resources: dict[Hashable, Any] = {}
+        """The values of the context managers that `enter` has entered. Any thread may read it."""
+        self._process_id = get_process_id()
+        self._lock = threading.Lock()
+        self._running: tuple[_Loop, threading.Thread] | None = None
+        self._is_closed = False
+        self._calls: set[concurrent.futures.Future[Any]] = set()
+        self._entering: dict[Hashable, asyncio.Task[Any]] = {}
+        self._exit_stack = AsyncExitStack()
+
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Wait for a coroutine's result. An interruption, such as Ctrl-C, cancels it."""
+        try:
+            call = self._submit(coroutine)
+        except RuntimeError:
+            coroutine.close()
+            raise
+        try:
+            return call.result()
+        finally:
+            call.cancel()
+            self._calls.discard(call)
+
+    async def enter[T](self, name: Hashable, create: Callable[[], AbstractAsyncContextManager[T]]) -> T:
+        """Enter a context manager until `close`, once for each name. Concurrent callers share one attempt."""
+
+        async def enter_once() -> None:
+            try:
+                self.resources[name] = await self._exit_stack.enter_async_context(create())
+            finally:
+                del self._entering[name]
+
+        if name not in self.resources:
+            if name not in self._entering:
+                self._entering[name] = asyncio.create_task(enter_once())
+            await asyncio.shield(self._entering[name])
+        resource: T = self.resources[name]
+        return resource
+
+    def close(self) -> None:
+        """Wait for the calls in flight, exit the context managers in reverse order, and stop the thread."""
+        with self._lock:
+            self._is_closed = True
+        if self._running is None:
+            return
+        loop, thread = self._running
+        try:
+            concurrent.futures.wait(self._calls.copy())
+            asyncio.run_coroutine_threadsafe(self._exit_all(), loop).result()
+        finally:
+            loop.call_soon_threadsafe(loop.stop)
+            thread.join()
+            loop.close()
+
+    def _submit[T](self, coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+        if self._process_id != get_process_id():  # a child has no such thread, and would wait forever
+            raise RuntimeError("this call started before a fork, so only the parent process can continue it")
+        with self._lock:
+            if self._is_closed:
+                raise RuntimeError("the client was closed during this call")
+            if self._running is None:
+                loop = _Loop()
+                thread = threading.Thread(target=self._run_loop, args=[loop], name="strongroom-client", daemon=True)
+                thread.start()
+                self._running = loop, thread
+            call = asyncio.run_coroutine_threadsafe(coroutine, self._running[0])
+            self._calls.add(call)
+        return call
+
+    def _run_loop(self, loop: _Loop) -> None:
+        """Run the loop, in a frame that references the resources.
+
+        Python never unwinds a daemon thread's frames, at exit or in a forked child. No finalizer thus reports a pending
+        task, or closes a TLS connection that the parent still uses.
+        """
+        loop.run_forever()
+
+    async def _exit_all(self) -> None:
+        for task in self._entering.values():  # their callers were interrupted
+            task.cancel()
+        await asyncio.gather(*self._entering.values(), return_exceptions=True)
+        await self._exit_stack.aclose()
+        await asyncio.get_running_loop().shutdown_asyncgens()
