@@ -11,6 +11,7 @@ import { announce } from "../../components/status.js";
 import { OPERATIONS } from "../../copy_as.js";
 import { fillTemplate } from "../../openapi.js";
 import { h } from "../../render.js";
+import { confirmKeyChange } from "../transit/change_effects.js";
 import { buildCrumbs, holdSecrets, isAllowed, listSecrets } from "./common.js";
 import { navigate } from "./routes.js";
 import { formatButton, formatTitle } from "./titles.js";
@@ -95,6 +96,7 @@ function createOperation({ endpoint, values, mount, draft }, method, open, state
 		};
 		if (!(await state.once.confirmDiscard())) return;
 		if (isIrreversible && !(await confirmAction(confirmation))) return;
+		if (!(await confirmKeyChange(mount, request))) return;
 		state.response = null;
 		const response = await send({ ...request, isExact: true }); // an unwrapped secret has any numbers
 		if (!response) throw new Error(`Nothing exists at ${request.path}.`);

@@ -12,6 +12,7 @@ import { formatLabel } from "../../format.js";
 import { createRebase } from "../../merge.js";
 import { fillTemplate, matchEndpoint } from "../../openapi.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
+import { confirmKeyChange } from "../transit/change_effects.js";
 import { buildCrumbs, holdSecrets, isAllowed } from "./common.js";
 import { pickWritable, readRecord } from "./record.js";
 import { link, navigate } from "./routes.js";
@@ -40,6 +41,7 @@ export async function openEditor(page) {
 		if (matchEndpoint(endpoints, request.recordPath)?.endpoint !== endpoint) {
 			throw Object.assign(new Error("This name would address another path."), { field: open.at(-1)?.name });
 		}
+		if (!(await confirmKeyChange(mount, request, current.before))) throw new Error("Nothing was saved.");
 		const response = await save(current, request);
 		// Some secrets are returned only once, such as the seed of a TOTP key.
 		const hasNews = Object.keys(response.data ?? {}).some((key) => !(key in (response.stored ?? {})));
