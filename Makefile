@@ -244,7 +244,7 @@ fuzz: $(READY) ## Run the fuzzers, and Schemathesis against our OpenAPI document
 
 BENCH := PYTHONPATH=tests $(BIN)/python -m benchmarks
 
-BENCHMARKS_features := stalls verify startup-check restore takeover handback recover catch-up usage sync namespaces storages postgresql replication inline-auth broker
+BENCHMARKS_features := stalls verify startup-check restore takeover handback recover catch-up usage sync namespaces storages postgresql replication inline-auth broker encryption
 BENCHMARKS_full := micro "compare --plan full" cost sizes jobs workers storm failover scale "compare --plan certificates" \
   authority databases agent templates client ui plugins replication-cost log-archive $(BENCHMARKS_features)
 BENCHMARKS = $(foreach name,$(or $(B),compare $(if $(ARGS),,workers)),$(or $(BENCHMARKS_$(name)),$(name)))

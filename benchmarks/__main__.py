@@ -13,6 +13,7 @@ PROGRAMS = {
     "cost": "benchmarks.macro.cost",
     "databases": "benchmarks.macro.databases",
     "diff": "benchmarks.report.difference",
+    "encryption": "benchmarks.macro.encryption",
     "events": "benchmarks.macro.events",
     "expiry": "benchmarks.macro.expiry",
     "failover": "benchmarks.macro.failover",

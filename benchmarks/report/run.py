@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from benchmarks.report.plots import draw
 from benchmarks.report.sections import Part, Plot, Section, Table, build_sections
 from benchmarks.report.summary import (
+    build_encryption_summary,
     build_headline,
     build_job_summary,
     build_overload_summary,
@@ -95,6 +96,8 @@ def main(arguments: Sequence[str]) -> int:
     text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in sections)
     DETAILS.write_text(f"# Benchmark results\n\n{INTRODUCTION}\n\n{text}\n")
     summary = [*build_summary(latest["cost"]), *build_size_summary(latest["sizes"])]
+    if "encryption" in latest:
+        summary += build_encryption_summary(latest["encryption"])
     if "jobs" in latest:
         summary += build_job_summary(latest["jobs"])
     if "overload" in latest:
@@ -103,7 +106,9 @@ def main(arguments: Sequence[str]) -> int:
         summary += build_postgresql_summary(latest["postgresql"])
     PAGE.write_text(replace_generated_part(PAGE.read_text(), summary))
     PAGE_PLOT.write_bytes(draw("sizes"))
-    README.write_text(replace_generated_part(README.read_text(), build_headline(latest["cost"])))
+    README.write_text(
+        replace_generated_part(README.read_text(), build_headline(latest["cost"], latest.get("encryption")))
+    )
     HTML.parent.mkdir(exist_ok=True)
     HTML.write_text(render_page(sections, images))
     print(

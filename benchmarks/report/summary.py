@@ -1,11 +1,12 @@
-"""The tables of the performance page and of the README, from `cost`, `sizes`, `jobs`, `overload` and `postgresql`."""
+"""The tables of the performance page and of the README, from the results of several benchmarks."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
+from benchmarks.macro import encryption
 from benchmarks.macro.cost import ROWS, WITH_WORKERS
 from benchmarks.macro.overload import describe_method, tabulate_means
-from benchmarks.macro.peers import OURS, THEIRS
+from benchmarks.macro.peers import LABELS, OURS, THEIRS
 from benchmarks.macro.sizes import describe_point
 from benchmarks.report.sections import Part, Table, describe_conditions
 from benchmarks.results import Result
@@ -73,10 +74,41 @@ def tabulate_workers(result: Result) -> list[Part]:
     return ["## Workers", Table(lines)]
 
 
-def build_headline(result: Result) -> list[Part]:
+def build_headline(result: Result, encryption_result: Result | None = None) -> list[Part]:
     """Return the generated part of the README."""
-    head, *rows = tabulate_costs(list_costs(result)).rows
-    return [Table([head, *(row for row in rows if row[0] in HEADLINE_TITLES)])]
+    costs = [cost for cost in list_costs(result) if cost.title in HEADLINE_TITLES]
+    if encryption_result:
+        ours, theirs = (
+            get_encryption_cost(encryption_result, name, encryption.TARGET_SIZE)
+            for name in (encryption.CACHE.format(LABELS[OURS]), encryption.HVAC)
+        )
+        title = "Encrypt 32 bytes: cached key against hvac, both sides. The gain is our client's, and works with OpenBao too"
+        costs.append(Cost(title, f"{ours:,.1f} µs", f"{theirs:,.0f} µs", theirs / ours))
+    return [tabulate_costs(costs)]
+
+
+def get_encryption_cost(result: Result, case_name: str, size_name: str) -> float:
+    name = encryption.format_figure_name(case_name, size_name)
+    return next(row["value"] for row in result["rows"] if row["name"] == name)
+
+
+def build_encryption_summary(result: Result) -> list[Part]:
+    """Return the performance page's section on the benchmark `encryption`."""
+    templates = (encryption.SINGLE, encryption.BATCH, encryption.CACHE)
+    names = [encryption.HVAC, *(template.format(LABELS[server]) for template in templates for server in (OURS, THEIRS))]
+    rows = [
+        [name, *(f"{get_encryption_cost(result, name, size_name):,.1f} µs" for size_name in encryption.SIZES)]
+        for name in (*names, encryption.BARE)
+    ]
+    return [
+        "## Encrypting values",
+        (
+            f"{result['method']['description']} The gain of [batches and the cache](developers/encryption.md) is the "
+            'client\'s. `make bench B="encryption report"` rewrites this table.'
+        ),
+        Table([["CPU time per value", *encryption.SIZES], *rows]),
+        describe_conditions(result),
+    ]
 
 
 def build_summary(result: Result) -> list[Part]:
