@@ -160,12 +160,23 @@ code=$(strongroom read -field=code totp/code/app)
 
 
 def test_transit_value_of_any_length_decrypts_to_itself(tmp_path):
-    (example,) = read_steps(PAGES / "transit.md")
+    example = find_step(PAGES / "transit.md", CARD_NUMBER)
     values = [CARD_NUMBER, "x" * 58, "A value of many lines. " * 200]
     disable = Step("strongroom secrets disable transit\n")
     steps = [step for value in values for step in (example.substitute({CARD_NUMBER: value}), disable)]
     outputs = run_on_dev_server(steps, tmp_path)
     assert [output.rpartition("\n")[2] for output in outputs[::2]] == values
+
+
+def test_transit_batch_is_rewrapped_and_a_data_key_decrypts_to_itself(tmp_path):
+    setup = find_step(PAGES / "transit.md", CARD_NUMBER)
+    batch, data_key = (find_step(PAGES / "transit.md", fragment) for fragment in ("batch_input", "datakey"))
+    decrypt = Step(
+        "for text in $(grep -o 'vault:v2:[^\"]*' transcript.log); do\n"
+        "  strongroom write -field=plaintext transit/decrypt/orders ciphertext=$text; echo\ndone\n"
+    )
+    *_, printed_key, plaintexts = run_on_dev_server([setup, batch, data_key, decrypt], tmp_path)
+    assert plaintexts.split() == ["YW5u", "Ym9i", json.loads(printed_key)["plaintext"]]
 
 
 @pytest.mark.usefixtures("_softhsm_package")

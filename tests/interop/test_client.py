@@ -37,6 +37,7 @@ class TestVault(ClientSuite):
     pass
 
 
+@pytest.mark.slow
 class TestVaultTransit(TransitSuite):
     can_soft_delete = False
     rewraps_with_associated_data = False

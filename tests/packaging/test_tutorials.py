@@ -35,7 +35,7 @@ def build_environment(*tools: str, debian: str | None = None) -> dict[str, str]:
 
 def test_readme_reads_a_secret_from_the_shell_and_from_python(tmp_path):
     _, quick_start = read_quick_start()
-    program = find_step(PROJECT / "docs/reference/python-client.md", "import hvac")
+    program = find_step(PROJECT / "docs/reference/python-client.md", "import BlockingClient")
     run_program = Step(f"python <<'END'\n{program.commands}END\n", "{'user': 'app'}", program.source)
     steps = [quick_start, run_program, Step("kill %1\nwait %1\n")]
     run_steps(steps, tmp_path, build_environment())

@@ -115,7 +115,7 @@ class Transit:
 
 def create_key_cache(clock: Clock, seconds: float) -> KeyCache:
     """Create a cache, and import the library that only it needs. Raises SettingsInvalid."""
-    if isinstance(seconds, bool) or not 0 < seconds <= CACHE_SECONDS_MAX:
+    if type(seconds) not in {int, float} or not 0 < seconds <= CACHE_SECONDS_MAX:
         raise SettingsInvalid(f"cache_seconds must be a number from 0 to {CACHE_SECONDS_MAX}")
     try:
         from strongroom_client.transit.key_cache import KeyCache  # noqa: PLC0415 -- needs an optional library

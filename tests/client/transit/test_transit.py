@@ -3,11 +3,14 @@
 import asyncio
 import json
 import pickle
+import subprocess
+import sys
 
 import pytest
 from support.fakes.scripted_http import fail, respond
 from support.harness.clients.transit_relay import CACHE_POLICY, SERVER_POLICY
 from support.harness.clocks import InstantClock
+from support.servers.server import clean_environment
 from support.suites.transit_suite import COLUMN, TransitSuite, collect, encode
 
 from strongroom_client import Client, NotFound, RequestRejected, approle, token
@@ -23,6 +26,7 @@ class TestInProcess(TransitSuite):
 
 
 @pytest.mark.integration
+@pytest.mark.slow
 class TestOpenBao(TransitSuite):
     rewraps_with_associated_data = False
 
@@ -103,7 +107,7 @@ async def test_value_of_a_wrong_type_is_rejected_without_a_request(
     assert relay.count("transit/") == 0
 
 
-@pytest.mark.parametrize("seconds", [-1, 3601, float("nan"), True])
+@pytest.mark.parametrize("seconds", [-1, 3601, float("nan"), True, None, "300"])
 async def test_cache_time_out_of_range_is_rejected(client, seconds):
     with pytest.raises(SettingsInvalid, match="from 0 to 3600"):
         client.transit(cache_seconds=seconds)
@@ -198,3 +202,32 @@ async def test_batch_without_a_result_for_each_item_yields_nothing(scripted, res
         with pytest.raises(error_type):
             await anext(client.transit().decrypt_many("data", [("vault:v1:AAAA", COLUMN)] * 2))
     assert len(scripted.requests) == (2 if b" 400 " in response else 1)
+
+
+MILLION_VALUES = """
+import sys
+from strongroom_client import BlockingClient
+
+with BlockingClient() as vault:
+    transit = vault.transit(sys.argv[1], cache_seconds=int(sys.argv[2]))
+    texts = transit.encrypt_many("data", ((b"%032d" % number, b"column") for number in range(1_000_000)))
+    for count, text in enumerate(texts, 1):
+        if count % 100_000 == 0:
+            assert transit.decrypt("data", text, b"column") == b"%032d" % (count - 1)
+            print(next(line.split()[1] for line in open("/proc/self/status") if line.startswith("VmHWM")))
+"""
+
+
+@both_modes
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("server", ["dev_server"], indirect=True)
+async def test_million_values_pass_in_constant_memory(server, root, name, tmp_path, cache_seconds):
+    await root.request("PUT", f"sys/mounts/{name}", {"type": "transit"})
+    await root.request("PUT", f"{name}/keys/data", {"exportable": True})
+    environment = clean_environment(tmp_path, {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token})
+    command = [sys.executable, "-c", MILLION_VALUES, name, str(cache_seconds)]
+    peaks_kib = [int(line) for line in subprocess.check_output(command, env=environment).split()]
+    print(peaks_kib)
+    assert len(peaks_kib) == 10
+    assert peaks_kib[-1] - peaks_kib[0] < 2048  # one pointer for each value would take 7,000

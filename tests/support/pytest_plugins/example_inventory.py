@@ -67,6 +67,26 @@ _KEYS_BY_FILE = {
         "test_radius_user_logs_in": ["reference/auth/radius"],
         "test_userpass_user_logs_in": ["reference/auth/userpass"],
     },
+    "examples/test_encryption.py": {
+        "test_first_examples_print_their_values_with_the_policy_of_each_mode": ["developers/encryption"],
+        "test_node_reads_and_writes_the_format": ["developers/encryption: transit.mjs"],
+        "test_jwts_verify_with_pyjwt_after_a_rotation": ["developers/encryption: sign_jwt"],
+        "test_age_restores_a_dump_and_a_directory": [
+            "developers/encryption: age-keygen",
+            "developers/encryption: age -",
+        ],
+        "test_sops_decrypts_a_file_only_at_the_allowed_server": ["developers/encryption: sops"],
+    },
+    "examples/test_encrypted_columns.py": {
+        "test_sqlalchemy_and_django_serve_through_a_failover_an_outage_and_the_life_of_a_key": [
+            "developers/encryption: EncryptedEmail",
+            "developers/encryption: vault.credentials",
+            "developers/encryption: /rotate",
+            "developers/encryption: rewrap_patients",
+            "developers/encryption: min_decryption_version",
+            "developers/encryption: soft-delete",
+        ],
+    },
     "examples/test_engines.py": {
         "test_aws_user_has_the_roles_policy_and_a_key_that_signs": ["reference/engines/aws"],
         "test_identity_token_verifies_and_has_the_templates_claim": ["reference/engines/identity-oidc"],
@@ -79,6 +99,10 @@ _KEYS_BY_FILE = {
         ],
         "test_ssh_and_pki_use_the_keys_in_an_hsm": ["reference/external-keys", "reference/engines/pki: generate/kms"],
         "test_totp_validates_an_apps_code_and_generates_codes_for_an_imported_key": ["reference/engines/totp"],
+        "test_transit_batch_is_rewrapped_and_a_data_key_decrypts_to_itself": [
+            "reference/engines/transit: batch_input",
+            "reference/engines/transit: datakey",
+        ],
         "test_transit_value_of_any_length_decrypts_to_itself": ["reference/engines/transit"],
     },
     "examples/test_operations.py": {
