@@ -198,7 +198,7 @@ def test_other_process_gets_its_own_client_and_cannot_continue_its_parents_call(
     results = transit.encrypt_many("data", [(b"a", COLUMN)] * 201)
     next(results)
     with monkeypatch.context() as child:
-        child.setattr(loop_thread, "_forks", [None])  # even with the same PID
+        child.setattr(loop_thread, "_forks", [*loop_thread._forks, None])  # even with the same PID
         with pytest.raises(RuntimeError, match="before a fork"):
             list(results)
         transit.encrypt("data", b"a", COLUMN)

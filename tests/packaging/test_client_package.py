@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tomllib
 import zipfile
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -38,6 +39,26 @@ def build_wheel(directory: Path) -> Path:
     subprocess.run(command, cwd=PROJECT / "client", check=True, capture_output=True)
     (wheel,) = directory.glob("*.whl")
     return wheel
+
+
+def check_transit_without_and_with_its_extra(python: Path, server, directory: Path) -> None:
+    program = """
+from strongroom_client import BlockingClient
+with BlockingClient() as vault:
+    if "installed/" not in vault.read("sys/mounts"):
+        vault.write("sys/mounts/installed", {"type": "transit"})
+    vault.write("installed/keys/a", {"exportable": True})
+    print(text := vault.transit("installed").encrypt("a", b"value", b""))
+    print(vault.transit("installed", cache_seconds=60).decrypt("a", text, b""))
+"""
+    environment = clean_environment(directory, {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token})
+    run = partial(subprocess.run, [python, "-I", "-c", program], env=environment, capture_output=True, text=True)
+    result = run()
+    assert result.stdout.startswith("vault:v1:")
+    assert 'SettingsInvalid: cache_seconds needs the client\'s extra "encryption"' in result.stderr
+    (wheel,) = directory.glob("*.whl")
+    subprocess.run([python, "-m", "pip", "install", f"strongroom-client[encryption] @ {wheel.as_uri()}"], check=True)
+    assert run().stdout.endswith("b'value'\n")
 
 
 def test_the_package_exports_only_its_documented_names():
@@ -91,7 +112,9 @@ def test_installed_client_runs_the_readme_example_and_passes_strict_type_checks(
     assert not list((tmp_path / "venv").glob("lib/*/site-packages/strongroom_node"))
     assert run_example(python, dev_server, tmp_path) == read_blocks("text")[0]
     if source == "wheel":
+        check_transit_without_and_with_its_extra(python, dev_server, tmp_path)
         misuse = "from strongroom_client import Other  # type: ignore[attr-defined]\n"
+        misuse += "from strongroom_client import BlockingClient\nBlockingClient(adress='')  # type: ignore[call-arg]\n"
         (tmp_path / "caller.py").write_text(read_blocks("python")[1] + misuse)
         command = [sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "example.py", "caller.py"]
         subprocess.run(command, cwd=tmp_path, check=True)

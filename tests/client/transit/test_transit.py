@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 import pytest
+from support.broker.bench import AuditRecorder
 from support.fakes.scripted_http import fail, respond
 from support.harness.clients.transit_relay import CACHE_POLICY, SERVER_POLICY
 from support.harness.clocks import InstantClock
@@ -60,6 +61,16 @@ async def test_default_mode_exports_nothing_and_sends_each_value(relay, client):
     await use_every_method(client.transit())
     assert relay.count("transit/") == 7
     assert relay.count("transit/export") == relay.count("transit/keys") == 0
+
+
+async def test_default_mode_audits_each_value_of_a_batch(relay, client):
+    recorder = relay.node.core.components.audit.writer = AuditRecorder()
+    await relay.node.request("update", "sys/audit/test", type="file", options={"file_path": "discard"})
+    texts = await collect(client.transit().encrypt_many("data", [(b"a", COLUMN), (b"b", COLUMN)]))
+    await collect(client.transit().decrypt_many("data", [(text, COLUMN) for text in texts]))
+    entries = json.dumps([entry for entry in recorder.entries if entry["request"]["path"] == "transit/decrypt/data"])
+    for text in texts:
+        assert (await client.write("sys/audit-hash/test", {"input": text}))["hash"] in entries
 
 
 async def test_default_mode_survives_a_lost_response(relay):
