@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.transit.batch_warnings import INHERITED_FIELDS, iter_batch_warnings
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.ignored_fields import INHERITED_FIELDS, iter_batch_warnings
 from strongroom_node.sdk.crypto.tools import INLINE_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Field, Int

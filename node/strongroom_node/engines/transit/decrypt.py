@@ -23,7 +23,6 @@ from strongroom_node.engines.transit.batch import (
     run_external_batch,
     run_single_job,
 )
-from strongroom_node.engines.transit.context_warning import warn_of_ignored_context
 from strongroom_node.engines.transit.crypto.material import KeyVersion
 from strongroom_node.engines.transit.encrypt import (
     ASSOCIATED_DATA_ERROR_PREFIX,
@@ -35,6 +34,7 @@ from strongroom_node.engines.transit.encrypt import (
     resolve_encryption_version,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.ignored_fields import warn_of_ignored_context
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field, encode_json_base64, split_versioned
 from strongroom_node.sdk.errors import BadRequest

@@ -23,10 +23,10 @@ from strongroom_node.engines.transit.batch import (
     run_external_batch,
     run_single_job,
 )
-from strongroom_node.engines.transit.context_warning import warn_of_ignored_context
 from strongroom_node.engines.transit.crypto.asymmetric import PADDING_SCHEMES
 from strongroom_node.engines.transit.crypto.material import KeyVersion, RandomBytesFunction
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.ignored_fields import warn_of_ignored_context
 from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, KEY_TYPES, KeyFamily, KeyType
 from strongroom_node.engines.transit.keys import KeySettings, get_or_create_key
 from strongroom_node.engines.transit.record import TransitKey

@@ -7,9 +7,9 @@ import msgspec
 
 from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.certificates import format_chain
-from strongroom_node.engines.transit.context_warning import warn_of_ignored_context
 from strongroom_node.engines.transit.crypto.asymmetric import Ed25519Version, format_public_key
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, generate_key_id, put_new_version
+from strongroom_node.engines.transit.ignored_fields import warn_of_ignored_context
 from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MAX,
     HMAC_KEY_BYTES_MIN,

@@ -22,7 +22,6 @@ from strongroom_node.engines.transit.batch import (
     run_job,
     run_single_job,
 )
-from strongroom_node.engines.transit.context_warning import warn_of_ignored_context
 from strongroom_node.engines.transit.crypto.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.crypto.external import ExternalVersion
 from strongroom_node.engines.transit.crypto.signature_options import (
@@ -34,6 +33,7 @@ from strongroom_node.engines.transit.crypto.signature_options import (
 )
 from strongroom_node.engines.transit.decrypt import VERSION_TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.ignored_fields import warn_of_ignored_context
 from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.mac import INPUT_ERROR_PREFIX, parse_mac_algorithm, prepare_verify_mac
 from strongroom_node.engines.transit.record import TransitKey

@@ -3,7 +3,7 @@
 import pytest
 from support.harness.transit import b64
 
-from strongroom_node.engines.transit.context_warning import HMAC_NOT_DERIVED, KEY_NOT_DERIVED
+from strongroom_node.engines.transit.ignored_fields import HMAC_NOT_DERIVED, KEY_NOT_DERIVED
 
 TEXT = b64(b"text")
 CONTEXT = b64(b"tenant-a")
