@@ -1,8 +1,8 @@
 """The client's transit in both modes, against an in-process node and against OpenBao."""
 
 import asyncio
+import copy
 import json
-import pickle
 import subprocess
 import sys
 
@@ -132,7 +132,7 @@ async def test_invalid_item_is_named_after_the_results_of_all_earlier_ones(clien
     assert len({await anext(results) for _ in range(203)}) == 203
     with pytest.raises(ItemInvalid, match=r"^item 203: ") as error:
         await anext(results)
-    assert error.value.index == pickle.loads(pickle.dumps(error.value)).index == 203
+    assert error.value.index == copy.copy(error.value).index == 203
 
 
 @both_modes
