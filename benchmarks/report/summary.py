@@ -100,6 +100,7 @@ def build_encryption_summary(result: Result) -> list[Part]:
         [name, *(f"{get_encryption_cost(result, name, size_name):,.1f} µs" for size_name in encryption.SIZES)]
         for name in (*names, encryption.BARE)
     ]
+    is_busy = result["machine"]["load_before"] > result["machine"]["cores"]
     return [
         "## Encrypting values",
         (
@@ -107,7 +108,7 @@ def build_encryption_summary(result: Result) -> list[Part]:
             'client\'s. `make bench B="encryption report"` rewrites this table.'
         ),
         Table([["CPU time per value", *encryption.SIZES], *rows]),
-        describe_conditions(result),
+        describe_conditions(result) + " The machine was busy, which raises the cost of requests most." * is_busy,
     ]
 
 

@@ -11,6 +11,7 @@ from benchmarks.macro.rounds import build_row
 from benchmarks.report.run import PAGE, README, as_markdown, replace_generated_part
 from benchmarks.report.sections import STALL_ROWS_SHOWN, build_sections, report_stalls
 from benchmarks.report.summary import (
+    build_encryption_summary,
     build_headline,
     build_job_summary,
     build_overload_summary,
@@ -18,7 +19,7 @@ from benchmarks.report.summary import (
     build_size_summary,
     build_summary,
 )
-from benchmarks.results import PROJECT, describe_machine
+from benchmarks.results import PROJECT, describe_machine, load_latest
 
 
 def build_result(commit, **fields):
@@ -211,3 +212,11 @@ def test_stall_report_has_the_longest_stalls_and_every_missed_target():
     rows = [{"name": str(value), "value": value, "at most": 1 if value == 2 else 100} for value in range(100)]
     _, _, table, *_ = report_stalls({"rows": rows, "missed": ["2"], "method": {"description": ""}})
     assert [int(row[0]) for row in table.rows[1:]] == [*range(99, 99 - STALL_ROWS_SHOWN, -1), 2]
+
+
+def test_encryption_costs_reach_the_readme_and_the_performance_page():
+    result = load_latest("encryption")
+    (table,) = build_headline(build_cost(), result)
+    assert "works with OpenBao too" in table.rows[-1][0]
+    assert f"| {' | '.join(table.rows[-1])} |" in README.read_text()
+    assert "\n\n".join(map(as_markdown, build_encryption_summary(result))) in PAGE.read_text()
