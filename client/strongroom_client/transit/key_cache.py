@@ -16,7 +16,7 @@ from strongroom_client.transit.api import TransitAPI
 from strongroom_client.transit.exported_key import ExportedKey
 
 KEYS_MAX: Final = 10_000
-"""About 50 MB. Beyond that, the key that was fetched longest ago is dropped."""
+"""About 40 MB. Beyond that, the key that was fetched longest ago is dropped."""
 
 REFRESH_INTERVAL_SECONDS_MIN: Final = 1.0
 
