@@ -211,7 +211,7 @@ def test_kv1_stores_secrets(root: hvac.Client, kv1: str) -> None:
 
 def test_transit_keys_are_managed(root: hvac.Client, transit: str) -> None:
     keys = root.secrets.transit
-    keys.create_key("orders", exportable=True, allow_plaintext_backup=True, mount_point=transit)
+    keys.create_key("orders", allow_plaintext_backup=True, mount_point=transit)
     keys.create_key("signer", key_type="ecdsa-p256", auto_rotate_period="24h", mount_point=transit)
     assert keys.list_keys(mount_point=transit)["data"]["keys"] == ["orders", "signer"]
     assert keys.read_key("signer", mount_point=transit)["data"]["auto_rotate_period"] == 86400
@@ -220,6 +220,7 @@ def test_transit_keys_are_managed(root: hvac.Client, transit: str) -> None:
     keys.update_key_configuration("orders", min_decryption_version=2, mount_point=transit)
     keys.trim_key("orders", min_version=2, mount_point=transit)
     assert keys.read_key("orders", mount_point=transit)["data"]["keys"].keys() == {"2"}
+    keys.update_key_configuration("orders", exportable=True, mount_point=transit)  # earlier, it would delay the trim
     exported = keys.export_key("orders", key_type="encryption-key", version="latest", mount_point=transit)
     assert len(base64.b64decode(exported["data"]["keys"]["2"])) == 32
     backup = keys.backup_key("orders", mount_point=transit)["data"]["backup"]

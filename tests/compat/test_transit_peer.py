@@ -240,18 +240,25 @@ def test_larger_rsa_keys_interoperate(sides: tuple[Side, Side], kind: str) -> No
 
 def test_key_backups_with_a_min_decryption_version_or_trimmed_versions_interoperate(sides: tuple[Side, Side]) -> None:
     one, two = sides
-    one.post("keys/k", auto_rotate_period="24h", **OPEN)
-    texts = []
-    for _ in range(4):
-        texts.append(one.post("encrypt/k", plaintext=INPUT)["ciphertext"])
-        one.post("keys/k/rotate")
-    one.post("keys/k/config", min_decryption_version=3, min_encryption_version=3, deletion_allowed=True)
+
+    def create_versions(name: str, **settings: object) -> list[str]:
+        one.post(f"keys/{name}", auto_rotate_period="24h", **settings)
+        texts = []
+        for _ in range(4):
+            texts.append(one.post(f"encrypt/{name}", plaintext=INPUT)["ciphertext"])
+            one.post(f"keys/{name}/rotate")
+        one.post(f"keys/{name}/config", min_decryption_version=3, min_encryption_version=3, deletion_allowed=True)
+        return texts
+
+    texts = create_versions("k", **OPEN)
     two.restore(one, "k")
     assert shown(one, "k") == shown(two, "k")
     two.post("keys/k/config", min_decryption_version=1)  # the backup includes the versions below the minimum
     assert two.post("decrypt/k", ciphertext=texts[0])["plaintext"] == INPUT
-    one.post("keys/k/trim", min_available_version=2)
-    two.post("restore/trimmed", backup=one.get("backup/k")["backup"])
+    texts = create_versions("t")  # an exportable key could be trimmed only after an hour
+    one.post("keys/t/trim", min_available_version=2)
+    one.post("keys/t/config", **OPEN)
+    two.post("restore/trimmed", backup=one.get("backup/t")["backup"])
     two.post("keys/trimmed/config", min_decryption_version=2)
     assert two.get("keys/trimmed")["keys"].keys() == {"2", "3", "4", "5"}
     assert two.post("decrypt/trimmed", ciphertext=texts[1])["plaintext"] == INPUT
