@@ -176,7 +176,7 @@ def _complete[T](coroutine: Coroutine[Any, Any, T]) -> T:
 def _iterate[T](results: AsyncGenerator[T]) -> Iterator[T]:
     try:
         while True:
-            yield _complete(results.asend(None))
+            yield _complete(anext(results))
     except StopAsyncIteration:
         return
     finally:

@@ -114,7 +114,7 @@ def test_installed_client_runs_the_readme_example_and_passes_strict_type_checks(
     if source == "wheel":
         check_transit_without_and_with_its_extra(python, dev_server, tmp_path)
         misuse = "from strongroom_client import Other  # type: ignore[attr-defined]\n"
-        misuse += "from strongroom_client import BlockingClient\nBlockingClient(adress='')  # type: ignore[call-arg]\n"
+        misuse += "from strongroom_client import BlockingClient\nBlockingClient(url='')  # type: ignore[call-arg]\n"
         (tmp_path / "caller.py").write_text(read_blocks("python")[1] + misuse)
         command = [sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "example.py", "caller.py"]
         subprocess.run(command, cwd=tmp_path, check=True)

@@ -91,7 +91,7 @@ SECTION_BY_QUESTION = {
     "revoke the root token": "operations/administrators#revoke-the-root-token",
     "is it production ready?": "evaluate#is-it-ready-for-production",
     "how many secrets can it hold": "evaluate#capacity-and-scale",
-    "encrypt credit card numbers": "reference/engines/transit",
+    "encrypt credit card numbers": "developers/encryption",
     "uninstall": "reference/installation#uninstall",
 }
 """A newcomer's questions, each with the section that answers it."""
