@@ -1,5 +1,6 @@
 """The recipes of "Encrypt data" that need no web server, with the real programs."""
 
+import json
 import os
 import shutil
 from base64 import b64decode
@@ -9,6 +10,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from support.harness.manual import PROJECT, Step, executed_blocks, find_step, run_on_dev_server
 from support.servers.conda import find_program
+from support.servers.databases.application_database import running_application_database
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
 
@@ -119,3 +121,45 @@ def test_sops_decrypts_a_file_only_at_the_allowed_server(tmp_path, programs, dev
     steps = [Step("strongroom secrets enable transit\n"), find_step(PAGE, "sops").expect("... password: s3cret")]
     run_on_dev_server([*steps, changed_file], tmp_path, programs)
     assert "s3cret" not in (tmp_path / "settings.enc.yaml").read_text()
+
+
+def test_django_connects_with_each_user_that_the_agent_renders(tmp_path):
+    (tmp_path / "agent.hcl").write_text("""
+auto_auth {
+  method "token_file" { config = { token_file_path = "token" } }
+}
+template {
+  source      = "pg_service.conf.ctmpl"
+  destination = "pg_service.conf"
+}
+""")
+    program = """
+printf %s "$VAULT_TOKEN" > token
+PGSERVICEFILE=$PWD/pg_service.conf python <<'END'
+import subprocess
+import django
+from django.conf import settings
+from django.db import connection
+
+database = {"ENGINE": "django.db.backends.postgresql", "NAME": "app", "OPTIONS": {"service": "clinic"}}
+settings.configure(DATABASES={"default": database})
+django.setup()
+for _ in range(2):
+    subprocess.run(["strongroom", "agent", "-config=agent.hcl", "-exit-after-auth"], check=True, capture_output=True)
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT current_user")
+        print(*cursor.fetchone())
+    connection.close()
+END
+"""
+    steps = [Step("strongroom secrets enable database\n")]
+
+    def post(path, fields):
+        steps.append(Step(f"strongroom write {path} - <<'END'\n{json.dumps(fields)}\nEND\n"))
+
+    with running_application_database() as database:
+        database.connect(post, "database", "clinic", "manager")
+        steps += [find_step(PAGE, "pg_service"), Step(program, "v-... v-...")]
+        address = {"PGHOST": "127.0.0.1", "PGPORT": str(database.server.port)}
+        *_, users = run_on_dev_server(steps, tmp_path, address)
+    assert len(set(users.split())) == 2

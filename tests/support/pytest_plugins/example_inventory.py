@@ -70,6 +70,7 @@ _KEYS_BY_FILE = {
     "examples/test_encryption.py": {
         "test_first_examples_print_their_values_with_the_policy_of_each_mode": ["developers/encryption"],
         "test_node_reads_and_writes_the_format": ["developers/encryption: transit.mjs"],
+        "test_django_connects_with_each_user_that_the_agent_renders": ["developers/encryption: pg_service"],
         "test_jwts_verify_with_pyjwt_after_a_rotation": ["developers/encryption: sign_jwt"],
         "test_age_restores_a_dump_and_a_directory": [
             "developers/encryption: age-keygen",
