@@ -4,6 +4,7 @@
 thus costs no switch of threads, and an iterable such as a database cursor is read by the thread that owns it.
 """
 
+import os
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -51,6 +52,8 @@ class BlockingClient:
 
     @_takes_arguments_of(Client)
     def __init__(self, *arguments: Any, **options: Any) -> None:
+        # Otherwise a forked child could read a changed address or namespace, and encrypt with another key.
+        options.setdefault("environment", dict(os.environ))
         self._create_client = partial(Client, *arguments, **options)
         self._processes: dict[ProcessID, _ProcessClient] = {}
         self._get_process()  # report a bad argument now

@@ -65,13 +65,14 @@ class Client(Session):
         retries: int | None = None,
         poll_seconds: float = POLL_SECONDS_DEFAULT,
         clock: Clock | None = None,
+        environment: Mapping[str, str] = os.environ,
     ) -> None:
         if isinstance(address, Settings):
             settings, addresses = address, []
         else:
-            settings = _read_environment()
+            settings = _read_environment(environment)
             addresses = [url for url in ([address] if isinstance(address, str) else address) if url]
-            if login is None and (value := get_variable(os.environ, "TOKEN")):
+            if login is None and (value := get_variable(environment, "TOKEN")):
                 login = token(value)
         if poll_seconds <= 0 or (timeout_seconds is not None and timeout_seconds <= 0):
             raise SettingsInvalid("poll_seconds and timeout_seconds must be positive")
@@ -276,9 +277,9 @@ class _ClosedTokenSource:
         raise RuntimeError(_NOT_OPEN)
 
 
-def _read_environment() -> Settings:
-    settings = settings_from_environment(os.environ)
-    return settings if get_variable(os.environ, "MAX_RETRIES") else settings._replace(retries_max=RETRIES_DEFAULT)
+def _read_environment(environment: Mapping[str, str]) -> Settings:
+    settings = settings_from_environment(environment)
+    return settings if get_variable(environment, "MAX_RETRIES") else settings._replace(retries_max=RETRIES_DEFAULT)
 
 
 def _parse_secret(path: str, response: Response, *, is_versioned: bool = False) -> Secret:

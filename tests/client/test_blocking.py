@@ -207,6 +207,23 @@ def test_other_process_gets_its_own_client_and_cannot_continue_its_parents_call(
     assert (relay.count("auth/token/lookup-self"), relay.count("transit/export")) == (2, 2)
 
 
+@pytest.mark.parametrize("restart", ["fork", "close"])
+def test_later_change_of_the_environment_does_not_select_another_key(relay, vault, monkeypatch, restart):
+    vault.request("PUT", "sys/namespaces/team")
+    vault.request("PUT", "team/sys/mounts/transit", {"type": "transit"})
+    vault.request("PUT", "team/transit/keys/data")
+    monkeypatch.setenv("VAULT_TOKEN", "root")
+    with BlockingClient(relay.address) as application, monkeypatch.context() as later:
+        later.setenv("VAULT_NAMESPACE", "team")
+        later.delenv("VAULT_TOKEN")
+        if restart == "fork":
+            later.setattr(loop_thread, "_forks", [*loop_thread._forks, None])
+        application.close()
+        text = application.transit().encrypt("data", b"a", COLUMN)
+        application.close()
+    assert vault.transit().decrypt("data", text, COLUMN) == b"a"
+
+
 def run_program(code, address, tmp_path):
     environment = clean_environment(tmp_path, {"VAULT_ADDR": address, "VAULT_TOKEN": "root"})
     prelude = "import atexit, gc, os, sys\nfrom strongroom_client import BlockingClient\nvault = BlockingClient()\n"
