@@ -72,26 +72,26 @@ def encode_base64(value: bytes) -> str:
     return b2a_base64(value, newline=False).decode()
 
 
-async def iter_batches[T](
-    source: Source[T], parse: Callable[[T], Item]
-) -> AsyncGenerator[tuple[list[Item], ContentInvalid | None]]:
-    """Yield the parsed items in batches. An invalid item ends the last batch, which comes with that item's error."""
+async def iter_batches[T](source: Source[T], parse: Callable[[T], Item]) -> AsyncGenerator[list[Item]]:
+    """Yield the parsed items in batches. An error of an item or of the source is raised after all earlier items."""
     batch: list[Item] = []
     batch_bytes = 0
-    async for value in source if isinstance(source, AsyncIterable) else _iter_async(source):
-        try:
+    try:
+        async for value in source if isinstance(source, AsyncIterable) else _iter_async(source):
             item = parse(value)
-        except ContentInvalid as error:
-            yield batch, error
-            return
-        item_bytes = len(item[0]) + len(item[1])
-        if len(batch) == BATCH_ITEMS_MAX or (batch and batch_bytes + item_bytes > BATCH_BYTES_MAX):
-            yield batch, None
-            batch = []
-            batch_bytes = 0
-        batch.append(item)
-        batch_bytes += item_bytes
-    yield batch, None
+            item_bytes = len(item[0]) + len(item[1])
+            if len(batch) == BATCH_ITEMS_MAX or (batch and batch_bytes + item_bytes > BATCH_BYTES_MAX):
+                yield batch
+                batch = []
+                batch_bytes = 0
+            batch.append(item)
+            batch_bytes += item_bytes
+    except Exception:
+        if batch:
+            yield batch
+        raise
+    if batch:
+        yield batch
 
 
 async def _iter_async[T](values: Iterable[T]) -> AsyncGenerator[T]:

@@ -90,14 +90,17 @@ class Transit:
         if operation == "rewrap" and self._cache is not None:  # the cached key may predate the rotation
             await self._on_loop(partial(self._cache.fetch, self._api, (name, False), None))
         result_count = 0
-        async with aclosing(iter_batches(source, parse)) as batches:
-            async for items, parse_error in batches:
-                results, error = await self._run_batch(operation, name, items) if items else ([], None)
-                for result in results:
-                    yield result
-                result_count += len(results)
-                if error := error or parse_error:
-                    raise ItemInvalid(f"item {result_count}: {error}", index=result_count)
+        try:
+            async with aclosing(iter_batches(source, parse)) as batches:
+                async for items in batches:
+                    results, item_error = await self._run_batch(operation, name, items)
+                    for result in results:
+                        yield result
+                    result_count += len(results)
+                    if item_error is not None:
+                        raise item_error
+        except ContentInvalid as error:
+            raise ItemInvalid(f"item {result_count}: {error}", index=result_count) from error
 
     async def _run_batch(self, operation: Operation, name: str, items: list[Item]) -> BatchOutcome:
         if self._cache is None:

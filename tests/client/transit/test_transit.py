@@ -136,6 +136,21 @@ async def test_invalid_item_is_named_after_the_results_of_all_earlier_ones(clien
 
 
 @both_modes
+@pytest.mark.parametrize("source_error", [ItemInvalid("item 7: corrupt", index=7), OSError("the cursor is closed")])
+async def test_failing_source_raises_after_the_results_of_all_its_items(client, cache_seconds, source_error):
+    def read_rows():
+        yield from [(b"a", COLUMN)] * 250
+        raise source_error
+
+    results = client.transit(cache_seconds=cache_seconds).encrypt_many("data", read_rows())
+    assert len({await anext(results) for _ in range(250)}) == 250
+    with pytest.raises(type(source_error)) as error:
+        await anext(results)
+    if error.type is ItemInvalid:  # as from `decrypt_many`
+        assert (error.value.index, error.value.__cause__) == (250, source_error)
+
+
+@both_modes
 async def test_async_source_may_reuse_its_buffer(client, cache_seconds):
     async def read_rows():
         buffer = bytearray(1)
