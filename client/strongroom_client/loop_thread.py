@@ -4,7 +4,6 @@ import asyncio
 import concurrent.futures
 import os
 import selectors
-import socket
 import threading
 from collections.abc import Callable, Coroutine, Hashable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
@@ -28,11 +27,16 @@ class _Loop(asyncio.SelectorEventLoop):
         super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
 
     @override
-    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+    def run_in_executor[*Ts, T](self, executor: Any, func: Callable[[*Ts], T], *args: *Ts) -> asyncio.Future[T]:
+        """Resolve a host name or load a cloud's credentials, if necessary on the loop's own thread."""
+
+        async def call() -> T:
+            return func(*args)
+
         try:
-            return await super().getaddrinfo(host, port, **options)
+            return super().run_in_executor(executor, func, *args)
         except RuntimeError:  # executors stop with the main thread, before other threads and `atexit` handlers do
-            return socket.getaddrinfo(host, port, **options)
+            return self.create_task(call())
 
 
 class LoopThread:

@@ -269,6 +269,25 @@ for _ in range(3):
 
 
 @pytest.mark.integration
+def test_login_that_needs_a_thread_works_after_the_main_thread_has_returned(relay, tmp_path):
+    code = """
+import asyncio, threading
+from strongroom_client import token
+
+class CloudLogin:
+    async def log_in(self, session, **options):
+        return await (await asyncio.to_thread(token, "root")).log_in(session, **options)
+
+def work():
+    threading.main_thread().join()
+    print(BlockingClient(login=CloudLogin()).list("secret"))
+
+threading.Thread(target=work).start()
+"""
+    assert run_program(code, relay.address, tmp_path) == "[]\n"
+
+
+@pytest.mark.integration
 def test_program_exits_without_close_and_imports_cryptography_only_for_the_cache(relay, tmp_path):
     code = """
 text = vault.transit().encrypt("data", b"a", b"")
