@@ -1,15 +1,25 @@
-"""An event loop on a daemon thread, which synchronous code submits coroutines to."""
+"""An event loop on a daemon thread, which synchronous code submits coroutines to.
+
+A signal handler can start a call, or close the client, in the middle of another call of the same thread. A caller thus
+holds no lock that the loop needs, which rules out `concurrent.futures.Future` for its result.
+"""
 
 import asyncio
-import concurrent.futures
 import os
 import selectors
+import sys
 import threading
 from collections.abc import Callable, Coroutine, Hashable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from typing import Any, override
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
+from queue import SimpleQueue
+from typing import Any, Final, override
 
 type ProcessID = tuple[int, int]
+
+type _ResultQueue = SimpleQueue[asyncio.Task[Any]]
+"""Receives a call's task when it is done."""
+
+_CLOSED: Final = "the client was closed during this call"
 
 _forks: list[None] = []
 if hasattr(os, "register_at_fork"):
@@ -46,25 +56,28 @@ class LoopThread:
         self.resources: dict[Hashable, Any] = {}
         """The values of the context managers that `enter` has entered. Any thread may read it."""
         self._process_id = get_process_id()
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._running: tuple[_Loop, threading.Thread] | None = None
         self._is_closed = False
-        self._calls: set[concurrent.futures.Future[Any]] = set()
+        self._calls: dict[_ResultQueue, asyncio.Task[Any]] = {}
         self._entering: dict[Hashable, asyncio.Task[Any]] = {}
         self._exit_stack = AsyncExitStack()
 
     def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Wait for a coroutine's result. An interruption, such as Ctrl-C, cancels it."""
+        results: _ResultQueue = SimpleQueue()
         try:
-            call = self._submit(coroutine)
+            loop = self._submit(coroutine, results)
         except RuntimeError:
             coroutine.close()
             raise
         try:
-            return call.result()
-        finally:
-            call.cancel()
-            self._calls.discard(call)
+            task: asyncio.Task[T] = results.get()
+        except BaseException:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(self._cancel_call, results)
+            raise
+        return task.result()
 
     async def enter[T](self, name: Hashable, create: Callable[[], AbstractAsyncContextManager[T]]) -> T:
         """Enter a context manager until `close`, once for each name. Concurrent callers share one attempt."""
@@ -84,33 +97,53 @@ class LoopThread:
 
     def close(self) -> None:
         """Wait for the calls in flight, exit the context managers in reverse order, and stop the thread."""
+        if sys.is_finalizing():  # the thread no longer runs, so the leases expire instead
+            return
+        self._check_caller()
         with self._lock:
             self._is_closed = True
         if self._running is None:
             return
         loop, thread = self._running
         try:
-            concurrent.futures.wait(self._calls.copy())
             asyncio.run_coroutine_threadsafe(self._exit_all(), loop).result()
         finally:
             loop.call_soon_threadsafe(loop.stop)
             thread.join()
             loop.close()
 
-    def _submit[T](self, coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
-        if self._process_id != get_process_id():  # a child has no such thread, and would wait forever
+    def _check_caller(self) -> None:
+        """Raise RuntimeError if the caller would wait forever."""
+        if self._process_id != get_process_id():
             raise RuntimeError("this call started before a fork, so only the parent process can continue it")
+        if sys.is_finalizing():
+            raise RuntimeError("the interpreter is exiting, and has stopped the client's thread")
+        if self._running is not None and self._running[1] is threading.current_thread():
+            raise RuntimeError("the client cannot be called from its own thread, such as by a handler of its log")
+
+    def _submit(self, coroutine: Coroutine[Any, Any, Any], results: _ResultQueue) -> _Loop:
+        self._check_caller()
         with self._lock:
             if self._is_closed:
-                raise RuntimeError("the client was closed during this call")
+                raise RuntimeError(_CLOSED)
             if self._running is None:
                 loop = _Loop()
                 thread = threading.Thread(target=self._run_loop, args=[loop], name="strongroom-client", daemon=True)
                 thread.start()
                 self._running = loop, thread
-            call = asyncio.run_coroutine_threadsafe(coroutine, self._running[0])
-            self._calls.add(call)
-        return call
+            loop = self._running[0]
+            loop.call_soon_threadsafe(self._start_call, coroutine, results)
+            if loop.is_closed() and results.empty():  # by a signal handler
+                raise RuntimeError(_CLOSED)
+        return loop
+
+    def _start_call(self, coroutine: Coroutine[Any, Any, Any], results: _ResultQueue) -> None:
+        self._calls[results] = asyncio.create_task(coroutine)
+        self._calls[results].add_done_callback(lambda _: results.put(self._calls.pop(results)))
+
+    def _cancel_call(self, results: _ResultQueue) -> None:
+        if task := self._calls.get(results):
+            task.cancel()
 
     def _run_loop(self, loop: _Loop) -> None:
         """Run the loop, in a frame that references the resources.
@@ -121,6 +154,7 @@ class LoopThread:
         loop.run_forever()
 
     async def _exit_all(self) -> None:
+        await asyncio.gather(*self._calls.values(), return_exceptions=True)
         for task in self._entering.values():  # their callers were interrupted
             task.cancel()
         await asyncio.gather(*self._entering.values(), return_exceptions=True)

@@ -1,6 +1,9 @@
 """The client for synchronous code: its threads, its leases, forks, and the end of a program."""
 
+import asyncio
 import inspect
+import itertools
+import queue
 import subprocess
 import sys
 import threading
@@ -193,6 +196,57 @@ def test_close_waits_for_a_call_in_flight_and_stops_the_thread(relay, vault, on_
         list(results)
 
 
+def test_call_from_the_clients_own_thread_raises_instead_of_waiting_forever(vault):
+    async def call_like_a_log_handler(_client):
+        vault.list("secret")
+
+    with pytest.raises(RuntimeError, match="own thread"):
+        vault._get_process().run(call_like_a_log_handler)
+    assert vault.list("secret") == []
+
+
+@pytest.mark.parametrize("action", ["call", "close"])
+def test_signal_handler_may_use_the_thread_between_any_two_lines_of_a_call(action):
+    """A trace function runs where a signal handler would: on the caller's thread, which keeps its locks."""
+
+    def interrupt_call(line_number):
+        thread = loop_thread.LoopThread()
+        thread.run(asyncio.sleep(0))
+        lines = itertools.count()
+
+        def trace(_frame, event, _argument):
+            if event == "line" and next(lines) == line_number:
+                thread.close() if action == "close" else thread.run(asyncio.sleep(0))
+            return trace
+
+        previous_trace = sys.gettrace()
+        sys.settrace(trace)
+        try:
+            assert thread.run(asyncio.sleep(0, "result")) == "result"
+        except RuntimeError:
+            assert action == "close"
+        finally:
+            sys.settrace(previous_trace)
+        if not thread._is_closed:
+            thread.close()
+        return next(lines) > line_number
+
+    assert len(list(itertools.takewhile(interrupt_call, itertools.count()))) > 10
+
+
+def test_interrupted_call_is_cancelled(server_thread, monkeypatch):
+    class InterruptedQueue(queue.SimpleQueue):
+        def get(self):
+            raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(loop_thread, "SimpleQueue", InterruptedQueue)
+        with pytest.raises(KeyboardInterrupt):
+            server_thread.run(asyncio.Event().wait())
+    server_thread.run(asyncio.sleep(0))
+    wait_for(lambda: not server_thread._calls)
+
+
 def test_other_process_gets_its_own_client_and_cannot_continue_its_parents_call(relay, vault, monkeypatch):
     transit = vault.transit(cache_seconds=300)
     results = transit.encrypt_many("data", [(b"a", COLUMN)] * 201)
@@ -285,6 +339,25 @@ def work():
 threading.Thread(target=work).start()
 """
     assert run_program(code, relay.address, tmp_path) == "[]\n"
+
+
+@pytest.mark.integration
+def test_finalizer_at_exit_cannot_call_and_closes_without_an_error(relay, tmp_path):
+    code = """
+def read_rows(vault, write=os.write):
+    with vault:
+        try:
+            yield vault.list("secret")
+        finally:
+            try:
+                vault.list("secret")
+            except RuntimeError as error:
+                write(1, str(error).encode())
+
+rows = read_rows(vault)
+next(rows)
+"""
+    assert "exiting" in run_program(code, relay.address, tmp_path)
 
 
 @pytest.mark.integration
