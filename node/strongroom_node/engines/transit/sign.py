@@ -33,6 +33,7 @@ from strongroom_node.engines.transit.crypto.signature_options import (
 )
 from strongroom_node.engines.transit.decrypt import VERSION_TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.ignored_fields import warn_of_ignored_context
 from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.mac import INPUT_ERROR_PREFIX, parse_mac_algorithm, prepare_verify_mac
 from strongroom_node.engines.transit.record import TransitKey
@@ -103,6 +104,7 @@ def _verify_item(
     return {"valid": version.derive_for_context(key, context).verify(data, signature, options)}
 
 
+@warn_of_ignored_context
 async def sign(engine: TransitEngine, request: Request) -> Response | None:
     """Sign one input or a batch."""
     options = parse_signature_options(request)
@@ -218,6 +220,7 @@ def _create_external_verifier(
     return verify_item
 
 
+@warn_of_ignored_context
 async def verify(engine: TransitEngine, request: Request) -> Response | None:
     """Verify signatures or HMACs. A mismatch is a normal result, not an error."""
     options = parse_signature_options(request)
