@@ -136,7 +136,7 @@ class MountManager:
         async with self._locks.setdefault(accessor, asyncio.Lock()):
             if components.mounts.trash.is_unchanged(entry):  # otherwise it may serve again
                 await self._delete_stray_aliases(entry)
-                await components.wrapping.withdraw_mount_shares(accessor, lambda _path, _time: True)
+                await components.wrapping.withdraw_mount_shares(accessor, lambda link: bool(link.path))
             await components.mounts.trash.erase(entry)
 
     async def erase_expired(self) -> float:

@@ -9,7 +9,8 @@ from typing import Final
 import msgspec
 
 from strongroom_node.audit.entry import ShareEvent
-from strongroom_node.sdk.parsing.timestamps import format_rfc3339
+from strongroom_node.sdk.internal.trash import ShareSource
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339, seconds_to_micros
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -38,6 +39,15 @@ class Share(msgspec.Struct, frozen=True):
     mount_point: str = ""
     mount_accessor: str = ""
     """Identifies the secret's mount after it has moved. Both fields are empty in a link of release 0.6.0."""
+    secret_id: str = ""
+    secret_created: int = 0
+    """A KV v2 secret's ID and its creation time in microseconds, which identify it after a move."""
+    version: int = 0
+
+    def build_source(self, accessor: str) -> ShareSource:
+        """Build what the mount with an accessor needs to recognize the links to its secrets."""
+        path = self.path.removeprefix(self.mount_point) if self.mount_accessor == accessor else ""
+        return ShareSource(path, seconds_to_micros(self.shared_at), self.secret_id, self.secret_created, self.version)
 
     def build_event(self, operation: str) -> ShareEvent | None:
         """Build what the audit record of an operation on the link says about its source, if it has one."""

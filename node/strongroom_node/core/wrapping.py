@@ -30,6 +30,7 @@ from strongroom_node.core.shares import OPEN_SHARES_MAX, Share, ShareIndex
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
+from strongroom_node.sdk.internal.trash import ShareSource
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
@@ -253,14 +254,12 @@ class ResponseWrapper:
         await tx.commit()
         return share
 
-    async def withdraw_mount_shares(self, accessor: str, is_erased: Callable[[str, float], bool]) -> None:
-        """Revoke the links to erased secrets. `is_erased` gets a link's API path within the mount, and its time."""
+    async def withdraw_mount_shares(self, accessor: str, is_erased: Callable[[ShareSource], bool]) -> None:
+        """Revoke the links to a mount's erased secrets, which may have been in another mount when they were shared."""
         async for key in iter_time_sliced(self._shares.iter_token_keys()):
             record = self._cubbyholes.get_cached(f"{key}/wrapinfo", decode_record)
             share = None if record is None else record.share
-            if share is None or share.mount_accessor != accessor:
-                continue
-            if is_erased(share.path.removeprefix(share.mount_point), share.shared_at):
+            if share is not None and is_erased(share.build_source(accessor)):
                 await self._tokens.revoke(key)
 
     # --- unwrapping

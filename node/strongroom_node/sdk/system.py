@@ -7,6 +7,7 @@ from typing import Any, Final, Protocol
 from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.external_plugins import ExternalPlugins
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
+from strongroom_node.sdk.internal.trash import ShareSource
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret, WrapInfo
@@ -192,8 +193,8 @@ class SystemView(Protocol):
         For a removal or an erasure, `recoverable_until` is the Unix time until which it can be undone, or 0.
         """
 
-    async def _withdraw_shares(self, is_erased: Callable[[str, float], bool]) -> None:
-        """Withdraw the mount's share links for whose relative API path and Unix time `is_erased`. Not for plugins."""
+    async def _withdraw_shares(self, is_erased: Callable[[ShareSource], bool]) -> None:
+        """Withdraw the namespace's share links whose source `is_erased`. Not for plugins."""
 
     def api_address(self) -> str:
         """Return the URL at which clients reach this node, without a path. It differs between nodes."""

@@ -112,7 +112,10 @@ def _read_values(context: Context, kv: KVPath) -> dict[str, str]:
 def _wrap_values(context: Context, kv: KVPath, values: dict[str, Any]) -> Body:
     """Wrap values. Their source is not recorded if its read needs approval or MFA, and Vault records no link at all."""
     ttl = format_duration(context.flags.get_int("ttl"))
-    response = _try_share(context, {"path": build_data_path(kv), "data": values, "ttl": ttl})
+    source: dict[str, Any] = {"path": build_data_path(kv)}
+    if version := context.flags.get_int("version"):
+        source["version"] = version
+    response = _try_share(context, {**source, "data": values, "ttl": ttl})
     if response is None:
         warning = "The secret's audit view will not show the link"
         response = _try_share(context, {"data": values, "ttl": ttl})

@@ -28,6 +28,7 @@ from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.errors import CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.internal.login_records import RecordKind
+from strongroom_node.sdk.internal.trash import ShareSource
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation, Request
@@ -265,7 +266,7 @@ class MountSystemView:
         secret_id = build_secret_id(self._mount.accessor, path)
         self._services.sync.enqueue_secret(tx, secret_id, recoverable_until=recoverable_until)
 
-    async def _withdraw_shares(self, is_erased: Callable[[str, float], bool]) -> None:
+    async def _withdraw_shares(self, is_erased: Callable[[ShareSource], bool]) -> None:
         await self._services.wrapping.withdraw_mount_shares(self._mount.accessor, is_erased)
 
     def api_address(self) -> str:

@@ -20,8 +20,9 @@ from strongroom_node.engines.kv.engine import (
     secret_exists,
 )
 from strongroom_node.engines.kv.record import VERSIONS_MAX, SecretMetadata
+from strongroom_node.engines.kv.shares import withdraw_shares
 from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
-from strongroom_node.engines.kv.trash import TrashedSecret, remove_secret, withdraw_shares
+from strongroom_node.engines.kv.trash import remove_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map, Unsupported
@@ -143,7 +144,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
             remove_secret(engine, tx, path, secret, get_caller_name(request))
     await tx.commit()
     if secret is not None and engine.system.undo_window() <= 0:
-        await withdraw_shares(engine, [TrashedSecret(path, engine.now(), secret)])
+        await withdraw_shares(engine, [(path, secret, engine.now())])
     return _build_delete_response(engine)
 
 

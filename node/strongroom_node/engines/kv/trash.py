@@ -4,7 +4,7 @@ An entry at `trash/<expiry>-<id>` holds the secret's record. The version data ke
 path leads to it.
 """
 
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final
@@ -14,6 +14,7 @@ import msgspec
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import KVEngine
 from strongroom_node.engines.kv.record import DeletionPeriod, SecretMetadata
+from strongroom_node.engines.kv.shares import ErasedSecret, withdraw_shares
 from strongroom_node.engines.kv.store import list_data_keys, store_secret
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.internal.trash import TRASH, build_entry_name, erase_expired, iter_entry_pages, parse_expiry
@@ -74,6 +75,12 @@ async def find_entry_keys(engine: KVEngine, path: str) -> list[str]:
     return [key async for key, trashed in iter_time_sliced(iter_trash(engine)) if trashed.path == path]
 
 
+def iter_entry_secrets(engine: KVEngine, keys: Iterable[str]) -> Iterator[ErasedSecret]:
+    """Yield the secrets of the entries that still exist at these storage keys."""
+    for trashed in map(decode_trashed, filter(None, map(engine.view.get, keys))):
+        yield trashed.path, trashed.secret, trashed.removed_at
+
+
 def destroy_trashed_versions(engine: KVEngine, tx: Transaction, key: str, version_numbers: set[int]) -> None:
     """Destroy versions of the entry at `key`, unless it was restored or erased meanwhile."""
     if (packed := tx.get(key)) is None:
@@ -92,19 +99,9 @@ async def purge_expired(engine: KVEngine) -> float:
     return await erase_expired(engine.view, engine.now, partial(erase_entries, engine))
 
 
-async def withdraw_shares(engine: KVEngine, erased: Iterable[TrashedSecret]) -> None:
-    """Withdraw the share links that were created while these secrets existed. Those of a namesake stay."""
-    periods: defaultdict[str, list[range]] = defaultdict(list)
-    async for trashed in iter_time_sliced(erased):
-        periods[f"data/{trashed.path}"].append(range(trashed.secret.created, trashed.removed_at + 1))
-    await engine.system._withdraw_shares(  # noqa: SLF001  -- not part of the plugin API
-        lambda path, shared_at: any(seconds_to_micros(shared_at) in period for period in periods.get(path, ()))
-    )
-
-
 async def erase_entries(engine: KVEngine, keys: Sequence[str]) -> int:
     """Erase the entries at these storage keys with their data and links, and return how many of them existed."""
-    await withdraw_shares(engine, map(decode_trashed, filter(None, map(engine.view.get, keys))))
+    await withdraw_shares(engine, iter_entry_secrets(engine, keys))
     remaining_keys = deque(keys)
     erased_count = 0
     while remaining_keys:

@@ -15,6 +15,7 @@ from strongroom_node.engines.kv.engine import (
     require_write_path,
 )
 from strongroom_node.engines.kv.events import emit_change
+from strongroom_node.engines.kv.shares import withdraw_unversioned_shares
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import Exposure, Path
@@ -65,6 +66,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     """Delete the secret, but not the secrets below its path."""
     path: str = request.fields["path"]
     if path and not path.endswith("/"):
+        await withdraw_unversioned_shares(engine, path)
         with engine.view.transaction() as tx:
             tx.delete(UNVERSIONED_PREFIX + path)
             emit_change(engine, tx, "kv-v1/delete", path)

@@ -12,8 +12,9 @@ from strongroom_node.engines.kv.engine import (
 )
 from strongroom_node.engines.kv.events import emit_secret_change
 from strongroom_node.engines.kv.record import SecretMetadata
+from strongroom_node.engines.kv.shares import withdraw_shares
 from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
-from strongroom_node.engines.kv.trash import destroy_trashed_versions, find_entry_keys
+from strongroom_node.engines.kv.trash import destroy_trashed_versions, find_entry_keys, iter_entry_secrets
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Int, StringList, Text
@@ -97,7 +98,10 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
 async def destroy(engine: KVEngine, request: Request) -> Response | None:
     """Permanently delete the data of versions. If the secret's metadata was deleted, they are in the trash."""
     path, version_numbers = require_write_path(request), _require_version_numbers(request, "no version number provided")
-    trash_keys = await find_entry_keys(engine, path) if engine.get_secret(path) is None else []
+    current = engine.get_secret(path)
+    trash_keys = await find_entry_keys(engine, path) if current is None else []
+    secrets = iter_entry_secrets(engine, trash_keys) if current is None else [(path, current, engine.now())]
+    await withdraw_shares(engine, secrets, version_numbers)
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None:

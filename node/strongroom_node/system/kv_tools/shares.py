@@ -6,9 +6,9 @@ from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
 from strongroom_node.core.shares import Share
 from strongroom_node.core.wrapping import WRAP_PATH
-from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
+from strongroom_node.engines.kv.catalog import has_secret, is_kv_mount, is_versioned_mount, read_secret_metadata
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Duration, Map, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Duration, Int, Map, Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -47,6 +47,16 @@ async def _may_wrap(authorizer: Authorizer, request: Request) -> bool:
     ).allowed
 
 
+def _identify_version(components: Components, mount: Mount, request: Request) -> tuple[str, int, int]:
+    """Return the ID and creation time of the request's KV v2 secret, and the shared version. They may be empty."""
+    view = components.scope.view(mount.storage_prefix)
+    name = request.get("path").removeprefix(f"{mount.path}data/")
+    secret = read_secret_metadata(view, name) if is_versioned_mount(mount) and has_secret(view, name) else None
+    if secret is None:
+        return "", 0, 0
+    return secret.id, secret.created, request.get("version", 0) or secret.current_version
+
+
 async def create_share(engine: SystemEngine, request: Request) -> Response:
     """Wrap values so that the caller can withdraw them. Their source, if named, must be a secret that it may read."""
     components = engine.components
@@ -65,6 +75,7 @@ async def create_share(engine: SystemEngine, request: Request) -> Response:
         engine.system.now(),
         components.namespace.path + route.mount.path if route else "",
         route.mount.accessor if route else "",
+        *(_identify_version(components, route.mount, request) if route else ("", 0, 0)),
     )
     info = await components.wrapping.create_share(request, Response(data=data), share, ttl)
     return Response(wrap_info=info, source=share.build_event("share"))
@@ -99,6 +110,7 @@ PATHS: Final = allow_in_namespaces(
         "wrapping/share",
         fields={
             "path": Text("API path of the values' KV secret, if any, such as secret/data/db.", max_length=4096),
+            "version": Int("Their KV v2 version, whose destruction withdraws the link. Default: the latest."),
             "data": Map("The values to share.", required=True, secret=True, max_length=BULK_LENGTH_MAX),
             "ttl": Duration("How long the link can be opened.", default=3600),
         },

@@ -166,9 +166,10 @@ async def test_restore_is_audited_under_the_paths_of_the_secret(tmp_path):
 # --- share links
 
 
-async def share(node, path):
+async def share(node, path, **fields):
     node.time += 1
-    return (await node.request("update", "sys/wrapping/share", path=path, data={"k": "v"}, ttl="30d")).wrap_info.token
+    response = await node.request("update", "sys/wrapping/share", path=path, data={"k": "v"}, ttl="30d", **fields)
+    return response.wrap_info.token
 
 
 async def list_open(node, *links):
@@ -211,3 +212,63 @@ async def test_links_end_with_the_erasure_of_their_mount_and_not_with_a_failed_o
     await node.request("delete", "sys/mounts/secret")
     await node.request("delete", "sys/trash/mounts/secret")
     assert await list_open(node, link) == [False]
+
+
+@pytest.mark.parametrize("end", ["erase", "destroy"])
+@pytest.mark.parametrize("route", ["move", "move to another mount", "restore"])
+async def test_link_ends_with_a_secret_that_has_another_path_by_then(node, route, end):
+    await node.request("update", "sys/mounts/other", type="kv-v2")
+    for name in ("a", "b"):
+        node.time += 1
+        await put(node, f"secret/{name}", 1)
+    links = [await share(node, f"secret/data/{name}") for name in ("a", "b")]
+    node.time += 1
+    mount = "other" if "mount" in route else "secret"
+    if route == "restore":
+        await delete(node, "a")
+        await node.request("update", f"{TRASH}/a", to="secret/moved")
+    else:
+        await node.request("update", "sys/move", **{"from": "secret/a", "to": f"{mount}/moved"})
+    assert await list_open(node, *links) == [True, True]
+    if end == "erase":
+        await node.request("delete", f"{mount}/metadata/moved")
+        await node.request("delete", f"sys/trash/secrets/{mount}/moved")
+    else:
+        await node.request("update", f"{mount}/destroy/moved", versions=[1])
+    assert await list_open(node, *links) == [False, True]
+
+
+async def test_erasing_a_secret_spares_the_links_to_its_copy_and_to_its_predecessor_at_the_path(node):
+    for name in ("a", "b"):
+        node.time += 1
+        await put(node, f"secret/{name}", 1)
+    node.time += 1
+    await node.request("update", "sys/move", **{"from": "secret/a", "to": "secret/copy"}, copy=True)
+    links = [await share(node, f"secret/data/{name}") for name in ("a", "copy", "b")]
+    node.time += 1
+    for source, target in (("b", "c"), ("a", "b")):
+        await node.request("update", "sys/move", **{"from": f"secret/{source}", "to": f"secret/{target}"})
+    await delete(node, "b")
+    await node.request("delete", f"{TRASH}/b")
+    assert await list_open(node, *links) == [False, True, True]
+
+
+@pytest.mark.parametrize("is_in_trash", [False, True])
+async def test_destroying_a_version_withdraws_only_its_links(node, is_in_trash):
+    path = "secret/data/team/db"
+    links = [await share(node, path), await share(node, path, version=1), await share(node, path, version=2)]
+    await put(node, "secret/team/db", 4)
+    links.append(await share(node, path))
+    if is_in_trash:
+        await delete(node)
+    await node.request("update", "secret/destroy/team/db", versions=[1, 3])
+    assert await list_open(node, *links) == [False, False, True, True]
+
+
+async def test_deleting_a_version_1_secret_withdraws_its_links(node):
+    await node.request("update", "sys/mounts/plain", type="kv")
+    for name in ("a", "b"):
+        await node.request("update", f"plain/{name}", k="v")
+    links = [await share(node, path) for path in ("plain/a", "plain/b")]
+    await node.request("delete", "plain/a")
+    assert await list_open(node, *links) == [False, True]

@@ -122,7 +122,7 @@ export function shareSecret(secret, data, version = undefined) {
 		if (!current?.data) throw new Error(`${secret.name} was deleted in the meantime.`);
 		return current.data;
 	}
-	return openShareDialog(secret, Object.keys(data), readValues);
+	return openShareDialog(secret, Object.keys(data), readValues, version);
 }
 
 function Toolbar(name, data, snippets) {

@@ -20,9 +20,10 @@ const UNAUDITED =
 	"The server did not accept the secret as this link's source, so its audit view will not show the link.";
 const UNRECORDED = "The server has not recorded this link, so you cannot withdraw it.";
 
-/** `source` is the API path of the shared secret, if there is one. */
-const createState = (source = "") => ({
+/** `source` is the API path of the shared secret, if there is one, and `version` one that is not its latest. */
+const createState = (source = "", version = undefined) => ({
 	source,
+	version,
 	accessor: "",
 	warnings: [],
 	ttl: "1h",
@@ -51,7 +52,7 @@ const tryShare = (body) =>
 /** Wrap `data`. The server records the link, and its source unless reading that needs approval or MFA. */
 async function wrap(state, data) {
 	const body = { data, ttl: state.ttl };
-	const audited = state.source && (await tryShare({ ...body, path: state.source }));
+	const audited = state.source && (await tryShare({ ...body, path: state.source, version: state.version }));
 	const shared = audited || (await tryShare(body));
 	state.accessor = shared?.wrap_info.accessor ?? "";
 	state.warnings = [state.source && !audited && UNAUDITED, !shared && UNRECORDED].filter(Boolean);
@@ -128,9 +129,10 @@ const ShareLink = (state, action, afterWithdrawal) =>
  * @param {{name: string, mount: {type: string}, api: {data?: string}}} secret
  * @param {string[]} keys
  * @param {() => Promise<Record<string, unknown>>} readValues
+ * @param {number} [version]
  */
-export async function openShareDialog({ name, mount, api }, keys, readValues) {
-	const state = createState(mount.type === "cubbyhole" ? "" : api.data); // a cubbyhole has no audit view
+export async function openShareDialog({ name, mount, api }, keys, readValues, version) {
+	const state = createState(mount.type === "cubbyhole" ? "" : api.data, version); // a cubbyhole has no audit view
 	const OpenLinks = state.source ? await loadOpenLinks(state.source) : () => null;
 	const chosen = new Set(keys);
 	async function readData() {

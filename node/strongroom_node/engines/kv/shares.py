@@ -1,0 +1,50 @@
+"""Withdraw the share links to values that are erased.
+
+A link records its secret's ID, which a move within the mount keeps, and its creation time, which every move keeps. A
+copy keeps that time too, so erasing one in another mount also withdraws the earlier links to its original.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Container, Iterable
+
+from strongroom_node.engines.kv.engine import KVEngine
+from strongroom_node.engines.kv.record import SecretMetadata
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.internal.trash import ShareSource
+
+type ErasedSecret = tuple[str, SecretMetadata, int]
+"""A secret's last path, its record, and the time in microseconds until which it was at that path."""
+
+
+async def withdraw_shares(
+    engine: KVEngine, erased: Iterable[ErasedSecret], version_numbers: Container[int] | None = None
+) -> None:
+    """Withdraw the links to KV v2 secrets, or only those to some of their versions. Those of a namesake stay."""
+    by_creation: defaultdict[int, list[ErasedSecret]] = defaultdict(list)
+    periods_by_path: defaultdict[str, list[range]] = defaultdict(list)
+    async for path, secret, until in iter_time_sliced(erased):
+        by_creation[secret.created].append((path, secret, until))
+        periods_by_path[f"data/{path}"].append(range(secret.created, until + 1))
+
+    def is_erased(link: ShareSource) -> bool:
+        if version_numbers is not None and link.version not in version_numbers:
+            return False
+        if not link.secret_created:  # a link of release 0.10.0
+            return any(link.shared_at in period for period in periods_by_path.get(link.path, ()))
+        return any(
+            link.secret_id == secret.id or link.path == f"data/{path}"
+            if link.path
+            else link.shared_at < secret.at_path_since
+            for path, secret, _ in by_creation.get(link.secret_created, ())
+        )
+
+    await _withdraw(engine, is_erased)
+
+
+async def withdraw_unversioned_shares(engine: KVEngine, path: str) -> None:
+    """Withdraw the links to a KV v1 secret."""
+    await _withdraw(engine, lambda link: link.path == path)
+
+
+async def _withdraw(engine: KVEngine, is_erased: Callable[[ShareSource], bool]) -> None:
+    await engine.system._withdraw_shares(is_erased)  # noqa: SLF001  -- not part of the plugin API
