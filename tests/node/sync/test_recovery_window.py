@@ -5,6 +5,7 @@ import pytest
 from strongroom_node.engines.kv.trash import purge_expired
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.system.sync import delivery
+from strongroom_node.system.trash.secrets import SecretSource
 
 pytestmark = pytest.mark.integration
 
@@ -80,6 +81,17 @@ async def test_expiry_of_the_trash_ends_the_recovery_window(synced, cloud, delet
     assert cloud.recoverable_names == {"app"}
     await synced.settle(10)
     assert cloud.arns == {}
+
+
+async def test_making_room_does_not_end_the_recovery_window_of_the_latest_entry(synced, node, cloud):
+    await apply(synced, DELETE_SECRET)
+    await synced.write("app", n=2)
+    await apply(synced, DELETE_SECRET)
+    trash = SecretSource(node.core.components, node.core.components.mounts.get("kv/"))
+    _, superseded = await trash.open_scan()
+    await trash.erase(superseded)
+    await synced.settle(5)
+    assert cloud.recoverable_names == {"app"}
 
 
 async def test_expiry_of_an_earlier_trash_entry_does_not_end_the_recovery_window(synced, node, cloud):

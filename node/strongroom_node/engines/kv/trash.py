@@ -99,8 +99,11 @@ async def purge_expired(engine: KVEngine) -> float:
     return await erase_expired(engine.view, engine.now, partial(erase_entries, engine))
 
 
-async def erase_entries(engine: KVEngine, keys: Sequence[str]) -> int:
-    """Erase the entries at these storage keys with their data and links, and return how many of them existed."""
+async def erase_entries(engine: KVEngine, keys: Sequence[str], *, is_superseded: bool = False) -> int:
+    """Erase the entries at these storage keys with their data and links, and return how many of them existed.
+
+    With `is_superseded`, the copies of secret sync stay recoverable, because they belong to a later entry of the path.
+    """
     await withdraw_shares(engine, iter_entry_secrets(engine, keys))
     remaining_keys = deque(keys)
     erased_count = 0
@@ -113,7 +116,7 @@ async def erase_entries(engine: KVEngine, keys: Sequence[str]) -> int:
                 trashed = None if packed is None else decode_trashed(packed)
                 data_keys = [] if trashed is None else list_data_keys(trashed.secret)
                 # Sync follows an expiry by itself. Its copy may belong to a later entry of the path, which stays.
-                if trashed is not None and parse_expiry(key.removeprefix(TRASH)) > engine.now():
+                if trashed is not None and not is_superseded and parse_expiry(key.removeprefix(TRASH)) > engine.now():
                     engine.system.queue_sync(tx, trashed.path, recoverable_until=0.0)
                 for each in (key, *data_keys):
                     tx.delete(each)

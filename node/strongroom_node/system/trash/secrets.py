@@ -131,8 +131,8 @@ class SecretSource(EngineSource[TrashedSecret]):
         return measure_records(self.view, self.mount.storage_prefix, keys)
 
     async def erase(self, entry: TrashEntry[TrashedSecret]) -> None:
-        """Erase an entry. Raises BadRequest if it was restored or erased in the meantime."""
-        if not await erase_entries(self.engine, [TRASH + entry.id]):
+        """Erase a superseded entry. Raises BadRequest if it was restored or erased in the meantime."""
+        if not await erase_entries(self.engine, [TRASH + entry.id], is_superseded=True):
             raise build_conflict_error(entry.path)
 
 
