@@ -22,6 +22,7 @@ async def decrypts(node, name: str, *ciphertexts: str) -> list[bool]:
 async def delete_key(node) -> None:
     await node.write("transit/keys/k/config", deletion_allowed=True)
     await node.delete("transit/keys/k")
+    await node.delete("sys/trash/keys/transit/keys/k")
 
 
 async def test_later_keys_and_versions_stay_and_so_does_a_minimum_version(node):
@@ -104,3 +105,20 @@ async def test_completed_key_has_the_higher_minimum_version_of_both_states(node,
     await node.write("transit/keys/k/config", min_decryption_version=1 if is_raised_before else 2)
     await node.restore(archive)
     assert await decrypts(node, "k", first, third) == [False, True]
+
+
+@pytest.mark.parametrize("name", ["k", "k.restored"])
+async def test_key_returns_from_the_trash_with_its_later_versions_and_minimum(node, name):
+    first = await encrypt(node)
+    archive = await node.save()
+    await node.write("transit/keys/k/rotate")
+    second = await encrypt(node)
+    await node.write("transit/keys/k/config", min_decryption_version=2, deletion_allowed=True)
+    await node.delete("transit/keys/k")
+    if name != "k":
+        await encrypt(node)
+    await node.restore(archive)
+    assert (await node.read_report())["returned_soft_deleted"] == [f"transit/keys/{name}"]
+    await node.write(f"transit/keys/{name}/soft-delete-restore")
+    assert await decrypts(node, name, first, second) == [False, True]
+    assert (await node.read("sys/trash/entries"))["entries"] == []

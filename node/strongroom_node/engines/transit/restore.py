@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.transit.engine import CONFIG, KEYS, ROTATION_INDEX, VERSIONS, generate_key_id
 from strongroom_node.engines.transit.record import TransitKey
+from strongroom_node.engines.transit.trash import decode_trashed_key, erase_entry
 from strongroom_node.engines.transit.wrapping import WRAPPING_KEY
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.internal.trash import TRASH
@@ -31,8 +32,30 @@ async def _merge_keys(states: RestoreStates) -> None:
         for name in names:
             states.report(outcome, f"keys/{name}")
     await states.copy(KEYS.prefix, VERSIONS)
+    trash_keys = await _index_trash(states.restored) if lost_keys else {}
     for name, key, versions in lost_keys:
-        await _return_key(states, name, key, versions)
+        later_state = await _take_from_trash(states.restored, trash_keys.get(key.id), versions)
+        await _return_key(states, name, *(later_state or (key, versions)))
+
+
+async def _index_trash(view: StorageView) -> dict[str, str]:
+    """Return the storage keys of the trash's entries by the IDs of their keys."""
+    return {name.partition("-")[2]: TRASH + name async for name in iter_time_sliced(view.walk(TRASH))}
+
+
+async def _take_from_trash(
+    view: StorageView, storage_key: str | None, versions: _Versions
+) -> tuple[TransitKey, _Versions] | None:
+    """Remove and return a deleted key that has all these versions. Its later ones would otherwise expire with it."""
+    if storage_key is None or (packed := view.get(storage_key)) is None:
+        return None
+    key = decode_trashed_key(packed).key
+    later_versions = await _load_versions(view, key)
+    if not versions.items() <= later_versions.items():
+        return None
+    with view.transaction() as tx:
+        erase_entry(tx, storage_key)
+    return key, later_versions
 
 
 async def _load_versions(view: StorageView, key: TransitKey) -> _Versions:

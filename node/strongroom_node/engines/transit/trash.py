@@ -46,15 +46,20 @@ def restore_key(tx: Transaction, storage_key: str, trashed: TrashedKey) -> None:
     KEYS.put(tx, trashed.name, None, trashed.key)
 
 
+def erase_entry(tx: Transaction, storage_key: str) -> bool:
+    """Erase an entry with its key material, and return whether it existed."""
+    if (packed := tx.get(storage_key)) is not None:  # None if a restore is in flight
+        _delete_all_versions(tx, decode_trashed_key(packed).key)
+    tx.delete(storage_key)
+    return packed is not None
+
+
 async def erase_keys(engine: TransitEngine, storage_keys: Iterable[str]) -> int:
     """Erase entries with their key material, and return how many of them existed."""
     erased_count = 0
     for storage_key in storage_keys:
         with engine.view.transaction() as tx:
-            if (packed := tx.get(storage_key)) is not None:  # None if a restore is in flight
-                _delete_all_versions(tx, decode_trashed_key(packed).key)
-                erased_count += 1
-            tx.delete(storage_key)
+            erased_count += erase_entry(tx, storage_key)
         await tx.commit()
     return erased_count
 
