@@ -93,6 +93,10 @@ def _restore_entry(context: Context) -> int:
         raise CommandFailed(f"{error}\nSelect the entry with -id.") from error
 
 
+def _has_keys(entry: Entry) -> bool:
+    return bool(entry["kind"] == "key" or entry["erases_keys"])
+
+
 def _select_for_erasure(context: Context) -> tuple[list[Entry], list[Entry]]:
     """Return the entries to erase, and those that match but that the token may not erase."""
     query = _build_query(context, "kind", "id", "prefix", "older-than")
@@ -101,11 +105,12 @@ def _select_for_erasure(context: Context) -> tuple[list[Entry], list[Entry]]:
     if not query.keys() & {"prefix", "older_than"}:
         raise UsageFailed("Specify a PATH, -prefix or -older-than")
     entries, _ = _load_entries(context, query)
-    if "kind" not in query and (key_count := sum(entry["kind"] == "key" for entry in entries)):
+    if "kind" not in query and (skipped := list(filter(_has_keys, entries))):
+        kinds = " or -kind=".join(sorted({entry["kind"] for entry in skipped}))
         context.streams.print_stderr(
-            f"Skipping the transit keys ({key_count}): erase them by their paths, or with -kind=key."
+            f"Skipping entries with transit keys ({len(skipped)}): erase them by their paths, or with -kind={kinds}."
         )
-        entries = [entry for entry in entries if entry["kind"] != "key"]
+        entries = [entry for entry in entries if not _has_keys(entry)]
     return [entry for entry in entries if entry["can_erase"]], [entry for entry in entries if not entry["can_erase"]]
 
 
@@ -182,7 +187,7 @@ Without -yes, the command prints its plan and exits with 2.
 ERASE: Final = Command(
     "[options] [PATH]",
     """Permanently erases all entries from PATH, or those that -prefix and -older-than select.
-These two flags skip transit keys, unless you add -kind=key.
+These two flags skip transit keys, and mounts and namespaces that have one, unless you add -kind.
 Without -yes, the command prints its plan and exits with 2.
 
     $ vault trash erase -yes transit/keys/orders

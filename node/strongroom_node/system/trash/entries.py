@@ -114,7 +114,7 @@ async def list_entries(engine: SystemEngine, request: Request) -> Response:
         async for source in iter_time_sliced(await list_sources(engine, _parse_kind(request), prefix))
         if source.kind not in {EntryKind.SECRET, EntryKind.KEY} or caller.authorizer.has_mount_access(source.prefix)
     ]
-    page: list[tuple[str, dict[str, Any]]] = []
+    page: list[tuple[TrashSource[Any], TrashEntry[Any], dict[str, Any]]] = []
 
     def fill_page(entries: Iterator[SourceEntry]) -> Iterator[None]:
         for source, entry in entries:
@@ -124,13 +124,16 @@ async def list_entries(engine: SystemEngine, request: Request) -> Response:
                 entry.path.startswith(prefix) and (is_named or not path) and entry.deleted_at <= deleted_before
             )
             if is_selected and (description := _describe_if_visible(caller, source, entry, is_named=is_named)):
-                page.append((entry.position, description))
+                page.append((source, entry, description))
                 if len(page) > limit:
                     return
 
     await engine.scans.run_steps(fill_page(await merge_sources(sources, cursor or END_POSITION)))
-    next_cursor = page[limit - 1][0] if len(page) > limit else ""
-    entries = [description for _, description in page[:limit]]
+    next_cursor = page[limit - 1][1].position if len(page) > limit else ""
+    entries = [
+        description | {"erases_keys": description["can_erase"] and await source.has_keys(entry)}
+        async for source, entry, description in iter_time_sliced(page[:limit])
+    ]
     return Response(data={"entries": entries, "next": next_cursor, **describe_window(components)})
 
 
@@ -186,7 +189,7 @@ PATHS: Final = (
         response_fields={
             "entries": AnyValue(
                 "Entries, with kind, path, id, type, deleted_by, deleted_time, expire_time, api_path, is_path_taken, "
-                "can_restore, can_erase."
+                "can_restore, can_erase, and erases_keys: whether the caller's erasure would erase a transit key."
             ),
             "next": Text("The cursor for `after`; empty on the last page."),
             **WINDOW_FIELD,

@@ -94,6 +94,11 @@ class MountSource(TrashSource[TrashedMount]):
         """Return whether a mount or a namespace is at, above or below a path now."""
         return not self._components.mounts.is_path_available(path)
 
+    async def has_keys(self, entry: TrashEntry[TrashedMount]) -> bool:
+        """Return whether an entry is a transit mount with a key, even a deleted one."""
+        mount = entry.record.mount
+        return has_keys(mount, self._components.scope.view(mount.storage_prefix))
+
     async def measure_disposable(self, entry: TrashEntry[TrashedMount]) -> int:
         """Return the bytes of an entry and its data, or 0 for a mount with transit keys."""
         mount = entry.record.mount

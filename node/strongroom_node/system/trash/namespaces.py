@@ -1,6 +1,6 @@
 """`sys/trash/namespaces`: list, restore and erase the deleted children of the request's namespace."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.namespaces.trash import TrashedNamespace
@@ -67,16 +67,21 @@ class NamespaceSource(TrashSource[TrashedNamespace]):
         """Return whether a namespace or a mount has the name now."""
         return not self._mounts.is_path_available(path)
 
+    async def has_keys(self, entry: TrashEntry[TrashedNamespace]) -> bool:
+        """Return whether a namespace or one of its deleted descendants has a transit key."""
+        return await self._is_any_in_subtree(entry.record, self._has_own_keys)
+
     async def measure_disposable(self, entry: TrashEntry[TrashedNamespace]) -> int:
         """Return the bytes of a namespace and its deleted children, or 0 if one is locked or has transit keys."""
-        return 0 if await self._is_protected(entry.record) else self._descendants.get_usage(entry.record.record).size
+        is_locked = await self._is_any_in_subtree(entry.record, lambda each: each.record.lock is not None)
+        return 0 if is_locked or await self.has_keys(entry) else self._descendants.get_usage(entry.record.record).size
 
-    async def _is_protected(self, trashed: TrashedNamespace) -> bool:
-        if trashed.record.lock is not None:
-            return True
-        if any(has_keys(mount, view) for mount, view in self._descendants.iter_trashed_mounts(trashed)):
-            return True
-        return any([await self._is_protected(child) async for child in self._descendants.iter_trashed(trashed.record)])
+    def _has_own_keys(self, trashed: TrashedNamespace) -> bool:
+        return any(has_keys(mount, view) for mount, view in self._descendants.iter_trashed_mounts(trashed))
+
+    async def _is_any_in_subtree(self, trashed: TrashedNamespace, matches: Callable[[TrashedNamespace], bool]) -> bool:
+        children = self._descendants.iter_trashed(trashed.record)
+        return matches(trashed) or any([await self._is_any_in_subtree(child, matches) async for child in children])
 
     async def erase(self, entry: TrashEntry[TrashedNamespace]) -> None:
         """Erase an entry. Raises BadRequest if it was restored or erased in the meantime."""

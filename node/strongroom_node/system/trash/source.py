@@ -93,6 +93,10 @@ class TrashSource[R](ABC):
     async def erase(self, entry: TrashEntry[R]) -> None:
         """Erase an entry. Raises BadRequest if it was restored or erased in the meantime."""
 
+    async def has_keys(self, entry: TrashEntry[R]) -> bool:  # noqa: ARG002 -- the interface
+        """Return whether erasing an entry would erase a transit key."""
+        return self.kind is EntryKind.KEY
+
     def describe(self, entry: TrashEntry[R]) -> dict[str, Any]:
         """Return the response fields that all kinds have."""
         return {

@@ -117,3 +117,22 @@ def test_command_that_a_full_namespace_names_makes_room(cluster, strongroom):
     code, text = strongroom("kv", "put", "kv/new", "k=v")
     words = re.search(r'"strongroom (trash erase [^"]+)"', text)[1].replace("=1h", "=0s").split()
     assert (code, strongroom(*words, "-yes")[0], strongroom("kv", "put", "kv/new", "k=v")[0]) == (2, 0, 0)
+
+
+def test_erasure_by_age_spares_the_mounts_and_namespaces_that_have_keys(cluster, strongroom):
+    child = f"-namespace={strongroom.namespace}/keys"
+    for command in (
+        *("secrets disable transit", "secrets enable -path=empty transit", "secrets disable empty"),
+        *("namespace create keys", f"secrets enable {child} transit", f"write {child} -f transit/keys/a"),
+        "namespace delete keys",
+    ):
+        code, text = strongroom(*command.split())
+        assert code == 0, text
+    cluster.wait(lambda: "keys/" in list_paths(strongroom), "the namespace is in the trash")
+    code, text = strongroom("trash", "erase", "-yes", "-older-than=0s")
+    assert (code, list_paths(strongroom)) == (0, ["keys/", "transit/"])
+    assert "-kind=mount or -kind=namespace" in text
+    assert (strongroom("trash", "erase", "-yes", "-prefix=tr", "-kind=mount")[0], list_paths(strongroom)) == (
+        0,
+        ["keys/"],
+    )

@@ -124,9 +124,10 @@ async function confirmRestoreAll(entries) {
 }
 
 async function confirmErasure(entry) {
+	const keys = entry.erases_keys && entry.kind !== "key" ? " Nothing that its transit keys encrypted can be decrypted again." : "";
 	const isErased = await confirmAction({
 		title: `Erase ${entry.path}?`,
-		text: `${KINDS[entry.kind].erased} Backups still contain it.`,
+		text: `${KINDS[entry.kind].erased}${keys} Backups still contain it.`,
 		action: "Erase",
 		name: trimSlash(entry.path).split("/").at(-1),
 		run: () => send({ method: "DELETE", path: entry.api_path, query: identify(entry) }),
