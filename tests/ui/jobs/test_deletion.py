@@ -113,3 +113,31 @@ def test_retry_of_a_failed_erasure_spares_the_mount_that_has_taken_the_path(open
     tab.expect_status("It is erased permanently.")
     assert f"{item.name}/" in api.read("sys/mounts")
     assert api.send("DELETE", item.trash_path)[0] == 404
+
+
+@pytest.mark.parametrize("kind", ["secret", "key"])
+def test_erasure_in_the_dialog_spares_an_earlier_entry_of_the_path(tab, api, kind):
+    item = create_item(api, kind)
+    mount = item.route.partition("/")[0]
+    if kind == "key":
+        api.send("DELETE", f"{mount}/keys/a")
+        api.write(f"{mount}/keys/a")
+        api.write(f"{mount}/keys/a/config", deletion_allowed=True)
+    else:
+        api.send("DELETE", f"{mount}/metadata/a")
+        api.write(f"{mount}/data/a", data={"k": "later"})
+    (earlier,) = api.read(f"sys/trash/entries?prefix={mount}/")["entries"]
+    open_dialog(tab, item).get_by_label(ERASE).check()
+    tab.click(item.action)
+    tab.expect_status("It is erased permanently.")
+    assert [entry["id"] for entry in api.read(f"sys/trash/entries?prefix={mount}/")["entries"]] == [earlier["id"]]
+
+
+def test_dialog_promises_no_restore_to_a_token_that_may_not_open_the_trash(open_tab, api):
+    item = create_item(api, "secret")
+    rules = 'path "+/data/*" { capabilities = ["read", "create"] }\n'
+    rules += 'path "+/metadata/*" { capabilities = ["read", "delete", "list"] }\n'
+    rules += 'path "sys/trash/entries" { capabilities = ["deny"] }'
+    tab = open_tab()
+    tab.log_in(api.create_token(rules))
+    expect(open_dialog(tab, item)).to_contain_text("Your token may not open Trash")

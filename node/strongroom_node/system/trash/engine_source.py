@@ -31,6 +31,10 @@ class EngineSource[R](TrashSource[R]):
     def _decode_entry(self, packed: bytes) -> tuple[R, str, int, str]:
         """Return an entry's record, its path within the mount, its time in microseconds, and its author."""
 
+    @abstractmethod
+    def find_object_id(self, path: str) -> str:
+        """Return the ID of what is at a path now, which selects its entry after its deletion; empty if nothing is."""
+
     def _load_entry(self, name: str) -> TrashEntry[R] | None:
         if (packed := self.view.get(TRASH + name)) is None:
             return None
@@ -51,10 +55,11 @@ class EngineSource[R](TrashSource[R]):
         return filter(None, map(self._load_entry, names))
 
     async def find_entries(self, path: str, entry_id: str) -> list[TrashEntry[R]]:
-        """Return the unexpired entries of a path, or only the one with an ID."""
-        if not entry_id:
-            return [entry async for entry in iter_time_sliced(await self.open_scan()) if entry.path == path]
-        entry = self._load_entry(entry_id) if POSITION_PATTERN.fullmatch(entry_id) else None
+        """Return the unexpired entries of a path, or only the one with an ID or with a result of `find_object_id`."""
+        if not POSITION_PATTERN.fullmatch(entry_id):
+            entries = [entry async for entry in iter_time_sliced(await self.open_scan()) if entry.path == path]
+            return [entry for entry in entries if entry_id in {"", entry.id.partition("-")[2]}]
+        entry = self._load_entry(entry_id)
         return [entry] if entry and entry.path == path and entry.expires_at > self._components.now() else []
 
     async def select_entry(self, path: str, entry_id: str) -> TrashEntry[R]:

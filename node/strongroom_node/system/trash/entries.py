@@ -13,11 +13,11 @@ from strongroom_node.sdk.fields import AnyValue, Bool, Duration, Int, Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVCaller
 from strongroom_node.system.self_service import authorize_self_service
-from strongroom_node.system.trash.engine_source import POSITION_PATTERN
+from strongroom_node.system.trash.engine_source import POSITION_PATTERN, EngineSource
 from strongroom_node.system.trash.keys import KeySource, is_transit_mount
 from strongroom_node.system.trash.mounts import MountSource
 from strongroom_node.system.trash.namespaces import NamespaceSource
@@ -30,6 +30,7 @@ from strongroom_node.system.trash.source import (
     TrashOwner,
     TrashSource,
     describe_window,
+    find_restriction,
 )
 
 if TYPE_CHECKING:
@@ -150,6 +151,8 @@ async def read_window(engine: SystemEngine, request: Request) -> Response:
         data["is_listed"] = source is not None and source.is_listed(caller, path)
         data["can_restore"] = source is not None and source.may_restore(caller, path, None)
         data["can_erase"] = source is not None and source.may_erase(caller, path)
+        data["can_list"] = find_restriction(caller, Operation.READ, "sys/trash/entries") is None
+        data["id"] = source.find_object_id(path) if data["can_erase"] and isinstance(source, EngineSource) else ""
     return Response(data=data)
 
 
@@ -169,6 +172,8 @@ PATHS: Final = (
             "is_listed": Bool("With `path`: whether the caller's list of the trash would show the object."),
             "can_restore": Bool("With `path`: whether the caller could restore it."),
             "can_erase": Bool("With `path`: whether the caller could erase it."),
+            "can_list": Bool("With `path`: whether the caller may list the trash at all."),
+            "id": Text("With `can_erase`, for a secret or key: the `id` that erases it, and no earlier namesake."),
         },
         reaches=Reach.OWN_OBJECTS,
         help="Read for how long a deletion can be undone, and whether the caller could undo it.",

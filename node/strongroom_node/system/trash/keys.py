@@ -82,6 +82,12 @@ class KeySource(EngineSource["TrashedKey"]):
         """Return whether another key has the name now."""
         return KEYS.get(self.view, path.rpartition("/")[2]) is not None
 
+    def find_object_id(self, path: str) -> str:
+        """Return the ID of the key that has a path now, or an empty text."""
+        name = path.removeprefix(self.prefix + _KEYS_PATH)
+        key = KEYS.get(self.view, name) if is_name(name) else None
+        return "" if key is None else key.id
+
     async def measure_disposable(self, entry: TrashEntry[TrashedKey]) -> int:  # noqa: ARG002 -- the interface
         """Return 0. A later key of the same name does not decrypt what this one encrypted."""
         return 0

@@ -6,6 +6,7 @@ from itertools import batched
 from typing import TYPE_CHECKING, Final, cast
 
 from strongroom_node.core.components import Components
+from strongroom_node.engines.kv.catalog import has_secret, read_secret_metadata
 from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.store import list_data_keys, load_secret
 from strongroom_node.engines.kv.trash import TrashedSecret, decode_trashed, erase_entries, restore_secret
@@ -124,6 +125,12 @@ class SecretSource(EngineSource[TrashedSecret]):
     def is_taken(self, path: str) -> bool:
         """Return whether another secret is at a path now."""
         return self.view.get_modify_index(METADATA + path.removeprefix(self.prefix)) > 0
+
+    def find_object_id(self, path: str) -> str:
+        """Return the ID of the secret that has a path now, or an empty text."""
+        name = path.removeprefix(self.prefix)
+        secret = read_secret_metadata(self.view, name) if has_secret(self.view, name) else None
+        return "" if secret is None else secret.id
 
     async def measure_disposable(self, entry: TrashEntry[TrashedSecret]) -> int:
         """Return the bytes of an entry and its versions."""

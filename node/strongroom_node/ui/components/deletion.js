@@ -15,9 +15,10 @@ const loadOutlook = (entry) =>
 		() => ({}),
 	);
 
-function describeRestore({ can_restore: canRestore, is_listed: isListed }, { path }) {
+function describeRestore({ can_restore: canRestore, can_list: canList, is_listed: isListed }, { path }) {
 	if (canRestore === undefined) return "";
 	if (!canRestore) return " Your token may not restore it, so you would have to ask an administrator.";
+	if (!canList) return " Your token may not open Trash, so you would have to ask an administrator.";
 	return isListed ? " You can restore it under Trash." : ` To restore it, enter ${path} under Trash.`;
 }
 
@@ -28,13 +29,15 @@ const describeStay = (seconds) =>
 
 /**
  * Ask for confirmation, and delete `path`. Resolves to a sentence that says where the item is, or to null if it was not
- * deleted. `entry` is what the trash will call it, and `erase` the request that erases it from there.
+ * deleted. `entry` is what the trash will call it, and `erase` the request that erases it from there. Without a
+ * `query`, that gets the item's ID from the server, because it would erase every entry of the path otherwise.
  * @param {{title: string, text: string, action: string, name: string, path: string,
  *   entry: {kind: string, path: string}, erase: {path: string, query?: object}}} options
  */
 export async function confirmDeletion({ path, entry, erase, ...options }) {
 	const outlook = await loadOutlook(entry);
 	const seconds = outlook.undo_window ?? null;
+	const query = erase.query ?? (outlook.id ? { id: outlook.id } : null);
 	const state = { shouldErase: false, isDeleted: false, isErased: seconds === 0 };
 	async function run() {
 		const { shouldErase } = state;
@@ -42,7 +45,7 @@ export async function confirmDeletion({ path, entry, erase, ...options }) {
 		if (!state.isDeleted) await send({ method: "DELETE", path, ownWarnings: TRASH_WARNING });
 		state.isDeleted = true;
 		if (!shouldErase) return;
-		const response = await send({ method: "DELETE", ...erase }).catch((error) => {
+		const response = await send({ method: "DELETE", path: erase.path, query }).catch((error) => {
 			throw new Error(`It was deleted, but not erased: ${error.message}`, { cause: error });
 		});
 		Object.assign(state, { isErased: true, isDeferred: Boolean(response.warnings) });
@@ -52,6 +55,7 @@ export async function confirmDeletion({ path, entry, erase, ...options }) {
 	const fields = () =>
 		seconds > 0 &&
 		outlook.can_erase &&
+		query &&
 		Field({
 			id: "confirm-erase",
 			label: "Erase it permanently instead",
