@@ -34,7 +34,9 @@ CHANGES = {
         "kv-v2", "@/metadata/a", {"max_versions": 3}, "@/a?view=metadata", [("Custom metadata", "a=b"), "Save"]
     ),
     "unversioned secret": Change("kv-v1", "@/a", {"a": "1"}, "@/a?view=edit", EDIT_SECRET, {"a": "3"}),
-    "deleted unversioned secret": Change("kv-v1", "@/a", {"a": "1"}, "@/a", ["Delete", "Delete"], ends_on_list=True),
+    "deleted unversioned secret": Change(
+        "kv-v1", "@/a", {"a": "1"}, "@/a", ["Delete", ("to confirm", "a"), "Delete"], ends_on_list=True
+    ),
     "policy": Change(
         "kv-v1",
         "sys/policies/acl/@",
@@ -97,7 +99,12 @@ def apply_change(tab, api, change):
     for previous, step in itertools.pairwise([None, *change.steps]):
         if step == previous:  # the confirmation has the name of the button that opens it, which may first load data
             tab.page.wait_for_selector("dialog")
-        tab.click(step) if isinstance(step, str) else tab.fill(*step)
+        if isinstance(step, str):
+            tab.click(step)
+        elif step[0] == "to confirm":  # in a dialog
+            tab.page.get_by_label(step[0]).fill(step[1])
+        else:
+            tab.fill(*step)
     tab.expect_status("Undo")
     tab.page.wait_for_selector("main[aria-busy=false] h1:focus")
     assert read() != before

@@ -141,3 +141,15 @@ def test_dialog_promises_no_restore_to_a_token_that_may_not_open_the_trash(open_
     tab = open_tab()
     tab.log_in(api.create_token(rules))
     expect(open_dialog(tab, item)).to_contain_text("Your token may not open Trash")
+
+
+def test_deletion_of_a_version_1_secret_is_confirmed_as_final(tab, api):
+    mount = api.mount("kv")
+    api.write(f"{mount}/a", k="v")
+    tab.go(f"{mount}/a")
+    tab.click("Delete")
+    dialog = tab.page.get_by_role("dialog")
+    expect(dialog).to_contain_text(FINAL)
+    tab.click("Delete")
+    expect(dialog.get_by_label("to confirm")).to_be_visible()
+    assert api.read(f"{mount}/a") == {"k": "v"}

@@ -190,8 +190,9 @@ async function requestDeletion(secret, may, version) {
 		else if (!(await confirmAction({ ...question, text }))) return;
 		return reload();
 	}
-	const name = canUndoDeletion(secret, may) ? null : secret.name.split("/").at(-1);
-	const text = `This mount keeps no versions.${name ? "" : " Only Undo on the next page brings it back: once you leave that page, it is lost."}`;
+	// Only the next page has the data for an undo, so the user must not rely on one.
+	const name = secret.name.split("/").at(-1);
+	const text = "This mount keeps no versions, and has no trash.";
 	if (await confirmAction({ ...question, text, name })) navigate(secret.folder);
 }
 
