@@ -107,6 +107,11 @@ class Restore:
         path = renames.get(key.path, key.path)
         is_named = key.path in renames or path in {*self.report.get("returned_soft_deleted", ())} - {*renames.values()}
         if is_named or any(x.value not in present for x in saved):
+            latest = [replace(x) for x in self.model.items if x.parent is key and x.state == "live"]
+            if key.state == "trashed" and {x.value for x in saved} <= {x.value for x in latest}:
+                saved = latest  # it leaves the trash, with its later versions
+                self.model.end(key)
+                self.model.cases["lost key returns with its versions from the trash"] += 1
             name = path.removeprefix(key.parent.path)
             if (target := self.model.find(key.parent, "key", name)) is None:
                 target = Item("key", key.parent, name, label=f"{key.label}.{len(self.model.items)}", is_suspended=True)
