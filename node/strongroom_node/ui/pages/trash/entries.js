@@ -124,7 +124,8 @@ async function confirmRestoreAll(entries) {
 }
 
 async function confirmErasure(entry) {
-	const keys = entry.erases_keys && entry.kind !== "key" ? " Nothing that its transit keys encrypted can be decrypted again." : "";
+	const keys =
+		entry.erases_keys && entry.kind !== "key" ? " Nothing that its transit keys encrypted can be decrypted again." : "";
 	const isErased = await confirmAction({
 		title: `Erase ${entry.path}?`,
 		text: `${KINDS[entry.kind].erased}${keys} Backups still contain it.`,
