@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from strongroom_node.audit.entry import ShareEvent
-from strongroom_node.sdk.internal.trash import ShareSource
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339, seconds_to_micros
+from strongroom_node.sdk.system import ShareSource
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView

@@ -30,11 +30,11 @@ from strongroom_node.core.shares import OPEN_SHARES_MAX, Share, ShareIndex
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
-from strongroom_node.sdk.internal.trash import ShareSource
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
+from strongroom_node.sdk.system import ShareSource
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.creation import CREATORS_MAX
 from strongroom_node.tokens.policies import CONTROL_GROUP_POLICY, RESPONSE_WRAPPING_POLICY

@@ -2,12 +2,11 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.external_plugins import ExternalPlugins
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
-from strongroom_node.sdk.internal.trash import ShareSource
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret, WrapInfo
@@ -18,6 +17,17 @@ lazy from strongroom_node.sdk.external_keys import ExternalKeys
 
 EVENT_BYTES_MAX: Final = 4096
 """Limit on an event's type, metadata, entity IDs and note together. It bounds the size of the event log."""
+
+
+class ShareSource(NamedTuple):
+    """What an open share link was created from, as one mount sees it. Times are microseconds, and 0 means unknown."""
+
+    path: str
+    """The API path within the mount; empty if the link was created in another mount."""
+    shared_at: int
+    secret_id: str
+    secret_created: int
+    version: int
 
 
 class EventSender(Protocol):

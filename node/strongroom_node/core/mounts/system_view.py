@@ -28,11 +28,11 @@ from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.errors import CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.internal.login_records import RecordKind
-from strongroom_node.sdk.internal.trash import ShareSource
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, Secret, WrapInfo
+from strongroom_node.sdk.system import ShareSource
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_storage.transaction import Transaction

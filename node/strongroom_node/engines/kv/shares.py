@@ -10,7 +10,7 @@ from collections.abc import Callable, Container, Iterable
 from strongroom_node.engines.kv.engine import KVEngine
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.internal.trash import ShareSource
+from strongroom_node.sdk.system import ShareSource
 
 type ErasedSecret = tuple[str, SecretMetadata, int]
 """A secret's last path, its record, and the time in microseconds until which it was at that path."""

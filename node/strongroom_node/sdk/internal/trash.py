@@ -6,7 +6,7 @@ An engine stores an entry at `trash/<expiry>-<id>`, with the expiry in microseco
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
@@ -23,17 +23,6 @@ LIST_PAGE_SIZE: Final = 256
 
 CALLER_CHARACTERS_MAX: Final = 256
 """Length to which a display name is truncated, as in the history of a secret."""
-
-
-class ShareSource(NamedTuple):
-    """What an open share link was created from, as one mount sees it. Times are microseconds, and 0 means unknown."""
-
-    path: str
-    """The API path within the mount; empty if the link was created in another mount."""
-    shared_at: int
-    secret_id: str
-    secret_created: int
-    version: int
 
 
 def describe_deletion(subject: str, window_seconds: float, path: str) -> str:
