@@ -34,6 +34,7 @@ from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
+from strongroom_node.sdk.system import ShareSource
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.creation import CREATORS_MAX
 from strongroom_node.tokens.policies import CONTROL_GROUP_POLICY, RESPONSE_WRAPPING_POLICY
@@ -253,14 +254,12 @@ class ResponseWrapper:
         await tx.commit()
         return share
 
-    async def withdraw_mount_shares(self, accessor: str, is_erased: Callable[[str, float], bool]) -> None:
-        """Revoke the links to erased secrets. `is_erased` gets a link's API path within the mount, and its time."""
+    async def withdraw_mount_shares(self, accessor: str, is_erased: Callable[[ShareSource], bool]) -> None:
+        """Revoke the links to a mount's erased secrets, which may have been in another mount when they were shared."""
         async for key in iter_time_sliced(self._shares.iter_token_keys()):
             record = self._cubbyholes.get_cached(f"{key}/wrapinfo", decode_record)
             share = None if record is None else record.share
-            if share is None or share.mount_accessor != accessor:
-                continue
-            if is_erased(share.path.removeprefix(share.mount_point), share.shared_at):
+            if share is not None and is_erased(share.build_source(accessor)):
                 await self._tokens.revoke(key)
 
     # --- unwrapping

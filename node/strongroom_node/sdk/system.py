@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.external_plugins import ExternalPlugins
@@ -17,6 +17,17 @@ lazy from strongroom_node.sdk.external_keys import ExternalKeys
 
 EVENT_BYTES_MAX: Final = 4096
 """Limit on an event's type, metadata, entity IDs and note together. It bounds the size of the event log."""
+
+
+class ShareSource(NamedTuple):
+    """What an open share link was created from, as one mount sees it. Times are microseconds, and 0 means unknown."""
+
+    path: str
+    """The API path within the mount; empty if the link was created in another mount."""
+    shared_at: int
+    secret_id: str
+    secret_created: int
+    version: int
 
 
 class EventSender(Protocol):
@@ -192,8 +203,8 @@ class SystemView(Protocol):
         For a removal or an erasure, `recoverable_until` is the Unix time until which it can be undone, or 0.
         """
 
-    async def _withdraw_shares(self, is_erased: Callable[[str, float], bool]) -> None:
-        """Withdraw the mount's share links for whose relative API path and Unix time `is_erased`. Not for plugins."""
+    async def _withdraw_shares(self, is_erased: Callable[[ShareSource], bool]) -> None:
+        """Withdraw the namespace's share links whose source `is_erased`. Not for plugins."""
 
     def api_address(self) -> str:
         """Return the URL at which clients reach this node, without a path. It differs between nodes."""

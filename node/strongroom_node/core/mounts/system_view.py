@@ -32,6 +32,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, Secret, WrapInfo
+from strongroom_node.sdk.system import ShareSource
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_storage.transaction import Transaction
@@ -265,7 +266,7 @@ class MountSystemView:
         secret_id = build_secret_id(self._mount.accessor, path)
         self._services.sync.enqueue_secret(tx, secret_id, recoverable_until=recoverable_until)
 
-    async def _withdraw_shares(self, is_erased: Callable[[str, float], bool]) -> None:
+    async def _withdraw_shares(self, is_erased: Callable[[ShareSource], bool]) -> None:
         await self._services.wrapping.withdraw_mount_shares(self._mount.accessor, is_erased)
 
     def api_address(self) -> str:

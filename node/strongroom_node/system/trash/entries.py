@@ -13,11 +13,11 @@ from strongroom_node.sdk.fields import AnyValue, Bool, Duration, Int, Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVCaller
 from strongroom_node.system.self_service import authorize_self_service
-from strongroom_node.system.trash.engine_source import POSITION_PATTERN
+from strongroom_node.system.trash.engine_source import POSITION_PATTERN, EngineSource
 from strongroom_node.system.trash.keys import KeySource, is_transit_mount
 from strongroom_node.system.trash.mounts import MountSource
 from strongroom_node.system.trash.namespaces import NamespaceSource
@@ -30,6 +30,7 @@ from strongroom_node.system.trash.source import (
     TrashOwner,
     TrashSource,
     describe_window,
+    find_restriction,
 )
 
 if TYPE_CHECKING:
@@ -114,7 +115,7 @@ async def list_entries(engine: SystemEngine, request: Request) -> Response:
         async for source in iter_time_sliced(await list_sources(engine, _parse_kind(request), prefix))
         if source.kind not in {EntryKind.SECRET, EntryKind.KEY} or caller.authorizer.has_mount_access(source.prefix)
     ]
-    page: list[tuple[str, dict[str, Any]]] = []
+    page: list[tuple[TrashSource[Any], TrashEntry[Any], dict[str, Any]]] = []
 
     def fill_page(entries: Iterator[SourceEntry]) -> Iterator[None]:
         for source, entry in entries:
@@ -124,13 +125,16 @@ async def list_entries(engine: SystemEngine, request: Request) -> Response:
                 entry.path.startswith(prefix) and (is_named or not path) and entry.deleted_at <= deleted_before
             )
             if is_selected and (description := _describe_if_visible(caller, source, entry, is_named=is_named)):
-                page.append((entry.position, description))
+                page.append((source, entry, description))
                 if len(page) > limit:
                     return
 
     await engine.scans.run_steps(fill_page(await merge_sources(sources, cursor or END_POSITION)))
-    next_cursor = page[limit - 1][0] if len(page) > limit else ""
-    entries = [description for _, description in page[:limit]]
+    next_cursor = page[limit - 1][1].position if len(page) > limit else ""
+    entries = [
+        description | {"erases_keys": description["can_erase"] and await source.has_keys(entry)}
+        async for source, entry, description in iter_time_sliced(page[:limit])
+    ]
     return Response(data={"entries": entries, "next": next_cursor, **describe_window(components)})
 
 
@@ -147,6 +151,8 @@ async def read_window(engine: SystemEngine, request: Request) -> Response:
         data["is_listed"] = source is not None and source.is_listed(caller, path)
         data["can_restore"] = source is not None and source.may_restore(caller, path, None)
         data["can_erase"] = source is not None and source.may_erase(caller, path)
+        data["can_list"] = find_restriction(caller, Operation.READ, "sys/trash/entries") is None
+        data["id"] = source.find_object_id(path) if data["can_erase"] and isinstance(source, EngineSource) else ""
     return Response(data=data)
 
 
@@ -166,6 +172,8 @@ PATHS: Final = (
             "is_listed": Bool("With `path`: whether the caller's list of the trash would show the object."),
             "can_restore": Bool("With `path`: whether the caller could restore it."),
             "can_erase": Bool("With `path`: whether the caller could erase it."),
+            "can_list": Bool("With `path`: whether the caller may list the trash at all."),
+            "id": Text("With `can_erase`, for a secret or key: the `id` that erases it, and no earlier namesake."),
         },
         reaches=Reach.OWN_OBJECTS,
         help="Read for how long a deletion can be undone, and whether the caller could undo it.",
@@ -186,7 +194,7 @@ PATHS: Final = (
         response_fields={
             "entries": AnyValue(
                 "Entries, with kind, path, id, type, deleted_by, deleted_time, expire_time, api_path, is_path_taken, "
-                "can_restore, can_erase."
+                "can_restore, can_erase, and erases_keys: whether the caller's erasure would erase a transit key."
             ),
             "next": Text("The cursor for `after`; empty on the last page."),
             **WINDOW_FIELD,
