@@ -51,10 +51,13 @@ class SystemEngine(CachingEngine):
         self.scans = shared.scan_scheduler
         self.openapi_cache = shared.openapi_cache
         self.sync_clients = ClientCache()
-        self._reclaimer = create_reclaimer(self)
+        # Only the root namespace needs one. In a tenant, this reference cycle would outlast the namespace's eviction.
+        self._reclaimer = None if core is None else create_reclaimer(self)
 
     async def make_room(self, request: Request, error: ByteLimitExceeded) -> None:
         """Erase superseded entries of a descendant's trash, so that its write fits. Raises TooManyRequests."""
+        if self._reclaimer is None:
+            raise error
         await self._reclaimer.make_room(request, error)
 
     def sweep_caches(self) -> None:
