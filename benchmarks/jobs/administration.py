@@ -72,8 +72,9 @@ def create_company(space: Workspace, size: int) -> list[str]:
     space.mount_kv(FOLDER.partition("/")[0])
     space.prepare(("POST", "identity/entity", {"name": f"person{number}"}) for number in range(size))
     entity_ids = space.peer.request("LIST", "identity/entity/id")["data"]["keys"]
-    space.write("sys/auth/ldap", type="ldap")  # never contacted
-    accessor = space.peer.request("GET", "sys/auth/ldap")["data"]["accessor"]
+    space.write("sys/auth/jwt", type="jwt")  # OpenBao has no built-in LDAP
+    space.write("auth/jwt/role/staff", role_type="jwt", user_claim="sub", bound_audiences=["staff"])
+    accessor = space.peer.request("GET", "sys/auth/jwt")["data"]["accessor"]
     aliases = ({"name": each, "canonical_id": each, "mount_accessor": accessor} for each in entity_ids)
     space.prepare(("POST", "identity/entity-alias", alias) for alias in aliases)
     team_ids = []
