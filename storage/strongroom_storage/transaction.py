@@ -1,6 +1,7 @@
 """Write transactions: they see applied state, writes in flight and their own writes, and never await."""
 
 from collections.abc import Callable
+from contextvars import ContextVar
 from types import TracebackType
 from typing import Final, Self
 
@@ -26,6 +27,9 @@ lazy from strongroom_storage.view import StorageView
 DELETE_TREE_KEYS_MAX: Final = 10_000
 
 _NAMESPACE_KEY_PREFIX: Final = NAMESPACE_PREFIX.encode()
+
+WRITE_CHECK: Final[ContextVar[Callable[[Overlay], None] | None]] = ContextVar("write_check", default=None)
+"""Receives the writes of each of the current task's transactions before they are queued, and raises to veto them."""
 
 
 class _TransactionState:
@@ -75,6 +79,8 @@ class Transaction:
         if exc_type is not None:
             state.writes.clear()
         elif state.writes.values:
+            if (check_writes := WRITE_CHECK.get()) is not None:
+                check_writes(state.writes)
             state.write_future = self._barrier.submit(state.writes.values, state.decoded)
 
     def _run_tenant_write_hooks(self) -> None:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from strongroom_storage import listing
 from strongroom_storage.crypto.frame import OVERHEAD_BYTES
 from strongroom_storage.entry import BODY_OFFSET, encode_key, read_record_index
+from strongroom_storage.record_keys import RecordKeys
 from strongroom_storage.transaction import Transaction
 lazy from strongroom_storage.barrier.barrier import Barrier
 
@@ -173,6 +174,10 @@ class StorageView:
         """Count the keys at any depth under a prefix without listing them."""
         self._barrier.require_unsealed()
         return listing.count(self._backend.scan_keys, listing.encode_page_start(self.prefix, folder, "")[0])
+
+    def locate_record(self, path: str, *other_paths: str) -> RecordKeys:
+        """Return the keys of a record that is stored at these paths, for a conditional write."""
+        return RecordKeys(self._barrier, [self.prefix + each for each in (path, *other_paths)])
 
     def sub_view(self, path: str) -> StorageView:
         """Return a nested view. `path` must end with a slash."""

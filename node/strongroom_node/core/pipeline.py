@@ -15,6 +15,7 @@ from strongroom_node.core.mounts.held_requests import HeldRequests, consume_toke
 from strongroom_node.core.mounts.response_headers import filter_response_headers
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
+from strongroom_node.core.preconditions import apply_preconditions
 from strongroom_node.core.services import NodeServices
 from strongroom_node.policy.explain import Reason
 from strongroom_node.policy.rules import ListFilter
@@ -326,6 +327,8 @@ class Pipeline:
         handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)
         if handler is None:
             raise UnsupportedOperation(verbs=declaration.verbs)
+        if declaration.locate_version is not None or request.operation not in _READ_OPERATIONS:
+            handler = apply_preconditions(request, declaration, handler)
         if route.needs_hold_check or declaration.allowed_during_takeover_hold is False:
             handler = self._held_requests.guard_handler(request, route, declaration, handler)
         has_extra_fields = False

@@ -92,7 +92,7 @@ class UnsupportedOperation(RequestError):
 
 
 class PreconditionFailed(RequestError):
-    """This node timed out waiting to apply the log index that the request requires."""
+    """A record is not in the state that a write requires, or this node has not applied the index that a read does."""
 
 
 class RequestTooLarge(RequestError):

@@ -11,6 +11,7 @@ from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import NamespaceFrom, OnSecondary
+from strongroom_storage.record_keys import RecordKeys
 
 Handler = Callable[[Any, Request], Awaitable[Response | None]]
 Exists = Callable[[Any, Request], bool]
@@ -21,6 +22,8 @@ Record = Callable[[Any, Mapping[str, str]], str | tuple[str, ...] | int | None]
 """The type of `Path.locate_record`: returns the storage keys or the index that a read depends on."""
 Listing = Callable[[Any, Mapping[str, str]], str | None]
 """The type of `Path.locate_listing`: returns the storage prefix that a LIST enumerates."""
+VersionLocator = Callable[[Any, Request], RecordKeys]
+"""The type of `Path.locate_version`: returns the keys of the record that a request reads or writes."""
 
 _VERBS = {
     Operation.READ: ("GET",),
@@ -229,6 +232,8 @@ class Path:
     """Whether a standby forwards or redirects the path's `upload`, whatever `where` declares for its other requests."""
     has_plugin_fields: bool = False
     """Whether the handler may pass undeclared fields to a plugin, and therefore rejects misspelled ones itself."""
+    locate_version: VersionLocator | None = None
+    """Gives reads an `ETag`, and lets a write or delete depend on it. The keys must hold all that a write can set."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

@@ -52,6 +52,7 @@ from strongroom_node.sdk.names.validation import list_stored_spellings, validate
 from strongroom_node.sdk.path import Handler, Hints, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
+from strongroom_storage.record_keys import RecordKeys
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
@@ -150,6 +151,11 @@ class Records[T]:
         """Return the storage key of the record that a URL names, for `Path.locate_record`. Raises UnsupportedPath."""
         return self.prefix + (self._key(captures[self._field]) if self.prefix.endswith("/") else "")
 
+    def locate_version(self, engine: Any, request: Request) -> RecordKeys:
+        """Return the key of the record that a request names, for `Path.locate_version`. Raises UnsupportedPath."""
+        view = self._view(engine)
+        return view.locate_record(self.prefix + self.keys(engine, view, self.key(request))[0])
+
     def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> builtins.list[str]:
         """Return the stored keys that equal `key` or differ from it only in the form of a Greek lowercase sigma.
 
@@ -247,6 +253,7 @@ class Records[T]:
             response_fields=response_fields or {},
             setting=setting and describe is not None,
             rebuild_response=self._rebuild_response if build_record is not None and has_default_delete else None,
+            locate_version=self.locate_version,
             locate_record=self.locate if watchable else None,
             allowed_during_takeover_hold=allowed_during_takeover_hold,
             help=help,

@@ -163,6 +163,7 @@ class Response(msgspec.Struct):
 
 WARNING_HEADER: Final = "X-Strongroom-Warning"
 APPROVAL_HEADER: Final = "X-Strongroom-Approval"
+ETAG_HEADER: Final = "ETag"
 
 
 def build_warning_response(text: str) -> Response:

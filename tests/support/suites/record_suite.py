@@ -180,9 +180,18 @@ async def check_records(mounted, path: Path, example: dict[str, Any]) -> None:
         await _check_single(mounted, path, example)
 
 
+async def _write_new_version(mounted, path, relative, example):
+    """Write a record, and check that a conditional write would notice."""
+    request = Request(Operation.READ, relative, fields=path.expression().fullmatch(relative).groupdict())
+    record = path.locate_version(mounted.engine, request)
+    version = record.compute_version()
+    await mounted.request("update", relative, example)
+    assert record.compute_version() != version
+
+
 async def _check_single(mounted, path, example):
     before = await mounted.body("read", path.pattern)
-    await mounted.request("update", path.pattern, example)
+    await _write_new_version(mounted, path, path.pattern, example)
     shown = await mounted.body("read", path.pattern)
     _check_shown(path, example, shown)
     assert shown != before
@@ -217,7 +226,7 @@ async def _check_named(mounted, path, example):
 
     for name in (second, first, third):
         assert path.exists is None or not exists(name)
-        await mounted.request("update", at(name), example)
+        await _write_new_version(mounted, path, at(name), example)
         assert path.exists is None or exists(name)
     _check_shown(path, example, await mounted.body("read", at(first)))
 

@@ -52,6 +52,7 @@ def _declare_field_path(last_segment: str, field: str, deprecated: str = "") -> 
         read=read,
         update=write,
         delete=delete,
+        locate_version=ROLES.locate_version,
         help=f"Read, update or reset {field} of a role.",
     )
 

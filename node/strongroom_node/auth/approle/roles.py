@@ -138,6 +138,7 @@ PATHS = (
         fields={**NAME_FIELD, **ROLE_ID_FIELD},
         read=read_role_id,
         update=write_role_id,
+        locate_version=ROLES.locate_version,
         read_exposure=Exposure.UNKNOWN,
         help="Read or set the role ID of a role.",
     ),

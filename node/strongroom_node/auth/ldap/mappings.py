@@ -11,6 +11,7 @@ from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import sanitize_policies
+from strongroom_storage.record_keys import RecordKeys
 
 
 def _update_mapping(before: PolicyMapping | None, request: Request) -> PolicyMapping:
@@ -20,11 +21,15 @@ def _update_mapping(before: PolicyMapping | None, request: Request) -> PolicyMap
     return PolicyMapping(policies=sanitize_policies(mapping.policies), groups=groups)
 
 
-async def _handle_with_normalized_names(handle: Handler, engine: LDAPEngine, request: Request) -> Response | None:
-    """Normalize the case of the request's names before calling the handler, so that each name has one record."""
+def _normalize_names(engine: LDAPEngine, request: Request) -> None:
+    """Normalize the case of the request's names, so that each name has one record."""
     request.fields["name"] = engine.normalize_name(request.fields["name"])
     if "groups" in request.fields:
         request.fields["groups"] = [engine.normalize_name(name) for name in request.fields["groups"]]
+
+
+async def _handle_with_normalized_names(handle: Handler, engine: LDAPEngine, request: Request) -> Response | None:
+    _normalize_names(engine, request)
     return await handle(engine, request)
 
 
@@ -40,6 +45,10 @@ def _declare_mapping_paths(
         data: dict[str, Any] = {"policies": list(mapping.policies)}
         return Response(data=data | ({"groups": ",".join(mapping.groups)} if "groups" in fields else {}))
 
+    def locate_version(engine: LDAPEngine, request: Request) -> RecordKeys:
+        _normalize_names(engine, request)
+        return records.locate_version(engine, request)
+
     list_path, item_path = records.paths(
         f"{url}/{{name+}}",
         fields={"name": CasePreservingName(f"Name of the {description} in the directory."), **fields},
@@ -51,7 +60,7 @@ def _declare_mapping_paths(
     normalizing_handlers: dict[str, Any] = {
         verb.value: partial(_handle_with_normalized_names, handler) for verb, handler in item_path.handlers.items()
     }
-    return list_path, replace(item_path, **normalizing_handlers)
+    return list_path, replace(item_path, locate_version=locate_version, **normalizing_handlers)
 
 
 _POLICIES: Final[dict[str, Field]] = {

@@ -4,9 +4,9 @@ from typing import Final
 
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.sdk.internal.sandbox import CSP_HEADER, SANDBOX
-from strongroom_node.sdk.response import APPROVAL_HEADER, WARNING_HEADER, EncodedResponse, Response
+from strongroom_node.sdk.response import APPROVAL_HEADER, ETAG_HEADER, WARNING_HEADER, EncodedResponse, Response
 
-_ALWAYS_ALLOWED: Final = (WARNING_HEADER, APPROVAL_HEADER, "Last-Modified")
+_ALWAYS_ALLOWED: Final = (WARNING_HEADER, APPROVAL_HEADER, ETAG_HEADER, "Last-Modified")
 
 
 def filter_response_headers(response: Response, route: Route) -> None:

@@ -25,6 +25,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
+from strongroom_storage.record_keys import RecordKeys
 from strongroom_storage.transaction import Transaction
 
 _MEMBERSHIP_BATCH_SIZE: Final = 500
@@ -65,6 +66,24 @@ async def read_by_name(engine: IdentityEngine, request: Request) -> Response | N
     """Read an entity by name."""
     entity = engine.store.get_entity_by_name(request.fields["name"])
     return None if entity is None else Response(data=describe_entity(engine, entity))
+
+
+def _locate_by_name(engine: IdentityEngine, request: Request) -> RecordKeys:
+    name = request.get("name", "")
+    return _locate_entity(engine, engine.store.get_entity_by_name(name), name)
+
+
+def _locate_by_id_or_name(engine: IdentityEngine, request: Request) -> RecordKeys:
+    if not request.get("id"):
+        return _locate_by_name(engine, request)
+    return _locate_entity(engine, engine.store.get_entity_ignoring_merges(request.fields["id"]))
+
+
+def _locate_entity(engine: IdentityEngine, entity: Entity | None, missing_name: str = "") -> RecordKeys:
+    view = engine.store.view
+    if entity is None:
+        return view.locate_record(keys.ENTITY_NAME + keys.encode_name(missing_name))
+    return view.locate_record(keys.ENTITY + entity.id, keys.ENTITY_NAME + keys.encode_name(entity.name))
 
 
 def _parse_changes(request: Request) -> dict[str, Any]:
@@ -219,6 +238,7 @@ PATHS = (
         "entity",
         fields={**_FIELDS, **_ID},
         update=write,
+        locate_version=_locate_by_id_or_name,
         response_fields=responses.ENTITY,
         help="Create or update an entity.",
         title="Create an entity",
@@ -237,6 +257,7 @@ PATHS = (
         read=read_by_id,
         update=write_by_id,
         delete=delete_by_id,
+        locate_version=_locate_by_id_or_name,
         response_fields=responses.ENTITY,
         help="Read, update or delete an entity.",
     ),
@@ -250,6 +271,7 @@ PATHS = (
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,
+        locate_version=_locate_by_name,
         response_fields=responses.ENTITY,
         help="Create, read, update or delete an entity by name.",
         columns=("policies", "disabled"),

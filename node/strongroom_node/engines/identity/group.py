@@ -26,6 +26,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
+from strongroom_storage.record_keys import RecordKeys
 from strongroom_storage.transaction import Transaction
 
 _FindGroup = Callable[[Transaction], Group | None]
@@ -89,6 +90,25 @@ async def read_by_name(engine: IdentityEngine, request: Request) -> Response | N
     """Read a group by name."""
     group = engine.store.get_group_by_name(request.fields["name"])
     return None if group is None else Response(data=describe_group(engine, group))
+
+
+def _locate_by_name(engine: IdentityEngine, request: Request) -> RecordKeys:
+    name = request.get("name", "")
+    return _locate_group(engine, engine.store.get_group_by_name(name), name)
+
+
+def _locate_by_id_or_name(engine: IdentityEngine, request: Request) -> RecordKeys:
+    if not request.get("id"):
+        return _locate_by_name(engine, request)
+    return _locate_group(engine, engine.store.get_group(request.fields["id"]))
+
+
+def _locate_group(engine: IdentityEngine, group: Group | None, missing_name: str = "") -> RecordKeys:
+    view = engine.store.view
+    if group is None:
+        return view.locate_record(keys.GROUP_NAME + keys.encode_name(missing_name))
+    indexes = (f"{keys.GROUP_MEMBER}{group.id}/", f"{keys.GROUP_CHILD}{group.id}/")
+    return view.locate_record(keys.GROUP + group.id, keys.GROUP_NAME + keys.encode_name(group.name), *indexes)
 
 
 def _parse_changes(request: Request) -> dict[str, Any]:
@@ -396,6 +416,7 @@ PATHS = (
         "group",
         fields={**_FIELDS, **_ID},
         update=create_or_update_group,
+        locate_version=_locate_by_id_or_name,
         response_fields=responses.GROUP,
         help="Create or update a group.",
         title="Create a group",
@@ -409,6 +430,7 @@ PATHS = (
         update=write_by_id,
         delete=delete_by_id,
         keeps_omitted_fields=True,
+        locate_version=_locate_by_id_or_name,
         response_fields=responses.GROUP,
         help="Read, update or delete a group.",
     ),
@@ -423,6 +445,7 @@ PATHS = (
         update=write_by_name,
         delete=delete_by_name,
         keeps_omitted_fields=True,
+        locate_version=_locate_by_name,
         response_fields=responses.GROUP,
         help="Create, read, update or delete a group by name.",
         columns=("type", "policies"),

@@ -12,6 +12,7 @@ from strongroom_node.sdk.concurrency.record_scan import RecordScan
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.record_keys import RecordKeys
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
@@ -131,6 +132,10 @@ class MFAStore:
     def get_enforcement(self, name: str) -> Enforcement | None:
         """Return the enforcement with this name, or None."""
         return self.view.get_cached(records.ENFORCEMENT_PREFIX + encode_name(name), records.decode_enforcement)
+
+    def locate_enforcement(self, name: str) -> RecordKeys:
+        """Return the key of the enforcement with this name."""
+        return self.view.locate_record(records.ENFORCEMENT_PREFIX + encode_name(name))
 
     def has_enforcements(self) -> bool:
         """Return whether any enforcement exists."""

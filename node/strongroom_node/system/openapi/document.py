@@ -185,6 +185,7 @@ def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
         "x-vault-unauthenticated": path.unauthenticated,
         "x-vault-createSupported": path.exists is not None,
         "x-strongroom-any-token": path.any_token,
+        "x-strongroom-etag": path.locate_version is not None,
         "x-strongroom-setting": path.setting,
         "x-strongroom-side-effects": path.side_effects,
     }

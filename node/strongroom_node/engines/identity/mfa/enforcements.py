@@ -122,6 +122,7 @@ PATHS = (
         read=read,
         update=write,
         delete=delete,
+        locate_version=lambda engine, request: engine.store.mfa.locate_enforcement(request.fields["name"]),
         response_fields=responses.RECORD,
         help="Create, read, update or delete a login enforcement.",
         title="Login enforcement",
