@@ -19,6 +19,8 @@ export const OWN_WARNINGS = Object.freeze({ ownWarnings: /.*/s });
 let token = "";
 let approvalHandler = null;
 let promptQueue = Promise.resolve();
+/** The `ETag` of each record that a read has returned. */
+const etags = new WeakMap();
 
 /** Emits `error` with the APIError as `detail`, so that the session notices an expired token or a sealed node. */
 export const events = new EventTarget();
@@ -79,6 +81,9 @@ export function formatURL({ method, path, query }) {
  * Send `{method, path, query, body, signal, namespace, wrapTTL, isExact}` and return the response body: `{}` if it is empty,
  * and null if a read or list finds nothing. A response with a user's data needs `isExact` (see `parseJSON`). Throws APIError.
  * `body` may be a file, and with `isBinary` the response is `{data: {file}}`; both may need a longer `timeoutMs`.
+ *
+ * A write with a `basis`, which is a record as `read` has returned it, gets a 412 if that record has changed since. With a
+ * `basis` of null, which only paths with an `ETag` accept, it gets a 412 if the record exists.
  *
  * If a control group holds the request, the user can wait for its approval (see approval_wait.js). With `isPreview`, which
  * marks a request that the user did not choose to send, it throws ApprovalError at once.
@@ -174,6 +179,8 @@ async function transmit(request) {
 		"X-Strongroom-Reason": request.reason && encodeURIComponent(request.reason.toWellFormed()),
 		"X-Vault-MFA": request.mfa,
 		"X-Vault-Wrap-TTL": request.wrapTTL,
+		"If-Match": etags.get(request.basis),
+		"If-None-Match": request.basis === null && "*",
 		"Content-Type": body && (isUpload ? "application/octet-stream" : "application/json"),
 		Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list
 	};
@@ -201,6 +208,7 @@ function decodeResponse(request, response, text) {
 	const status = response.headers.has("Preference-Applied") ? 404 : response.status;
 	const body = text && isJSON(response) ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
 	const warning = status === 204 && response.headers.get("X-Strongroom-Warning");
+	if (body.data && response.headers.has("ETag")) etags.set(body.data, response.headers.get("ETag"));
 	if (status < 300) return warning ? { warnings: [warning] } : body;
 	// The 404 for a deleted version of a secret still describes that version.
 	if (status === 404 && isReadRequest(request) && body.errors?.[0] !== "namespace not found")
@@ -226,6 +234,8 @@ export async function list(path, query, signal, { isPreview = false } = {}) {
 
 export const write = (path, body = {}, signal, { isPreview = false, ownWarnings = null } = {}) =>
 	send({ method: "POST", path, body, signal, isPreview, ownWarnings });
+/** Write onto `basis`, the record as it was read, or null for a new one. See `send`, and `retryIfChanged` in merge.js. */
+export const writeOnto = (basis, path, body) => send({ method: "POST", path, body, basis });
 export const remove = (path) => send({ method: "DELETE", path });
 
 /**

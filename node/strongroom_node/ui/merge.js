@@ -5,6 +5,18 @@ import { isEmpty } from "./field_values.js";
 import { formatLabel } from "./format.js";
 
 const QUOTED_CHARACTERS_MAX = 200; // of a colleague's value in the message about a conflict
+const SAVE_ATTEMPTS_MAX = 10; // each failed attempt means that a colleague's save has succeeded
+
+/** Call `save`, which reads a record and writes onto it, and again for as long as the record changes in between. */
+export async function retryIfChanged(save) {
+	for (let attempt = 1; ; attempt++) {
+		try {
+			return await save();
+		} catch (error) {
+			if (error.status !== 412 || attempt === SAVE_ATTEMPTS_MAX) throw error;
+		}
+	}
+}
 
 /**
  * Apply the changes from `base` to `edited` to the object `current`. `conflicts` has the keys that both sides changed

@@ -77,6 +77,7 @@ function describeEndpoint(document, mountPath, url, item) {
 		needsSudo: Boolean(item["x-vault-sudo"]),
 		needsCreate: Boolean(item["x-vault-createSupported"]),
 		isPublic: Boolean(item["x-vault-unauthenticated"]),
+		hasETag: Boolean(item["x-strongroom-etag"]),
 		isSetting: Boolean(item["x-strongroom-setting"]),
 		keepsOmittedFields: Boolean(item["x-strongroom-keeps-omitted-fields"]),
 		hasSideEffects: Boolean(item["x-strongroom-side-effects"]),

@@ -186,3 +186,78 @@ def test_policy_editor_merges_by_rule_and_reviews_again_after_a_change_during_th
     expected = {"a": ["read", "update"], "b": ["deny"], "revoked": ["deny"], "mine": ["read"], "theirs": ["read"]}
     granted = holder.write("sys/capabilities-self", paths=list(expected))["data"]
     assert {each: granted[each] for each in expected} == expected
+
+
+def save_just_before(tab, path, save):
+    """Let a colleague save after the page's last read of a record, and before its write arrives."""
+    pending = [save]
+
+    def intercept(route):
+        if route.request.method == "POST" and pending:
+            pending.pop()()
+        route.continue_()
+
+    tab.page.route(f"**/v1/{path}", intercept)
+    tab.allow("status of 412", "status of 400")
+
+
+def test_policy_keeps_a_deny_that_is_saved_at_the_same_moment(tab, api):
+    path, dialog = f"sys/policies/acl/{unique('shared')}", tab.page.get_by_role("dialog")
+    api.write(path, policy=rule("a", "read"))
+    tab.go(f"{path}?view=edit")
+    tab.fill("Rules", rule("a", "read") + rule("mine", "read"))
+    save_just_before(tab, path, lambda: api.write(path, policy=rule("a", "read") + rule("theirs", "deny")))
+    tab.click("Review changes")
+    tab.click("Save")
+    expect(dialog).to_contain_text("Both changes are kept")
+    tab.click("Save")
+    tab.expect_status("Saved policy")
+    assert all(f'path "{name}"' in api.read(path)["policy"] for name in ("a", "mine", "theirs"))
+
+
+@pytest.mark.parametrize(("kind", "label"), [("group", "Policies"), ("entity", "Own policies")])
+def test_group_or_person_keeps_a_removal_that_is_saved_at_the_same_moment(tab, api, kind, label):
+    name = unique(kind)
+    path = f"identity/{kind}/id/" + api.write(f"identity/{kind}", name=name, policies=["kept", "revoked"])["data"]["id"]
+    tab.go(path)
+    tab.click("Edit")
+    pick(tab, label, "mine")
+    save_just_before(tab, path, lambda: api.write(path, policies=["kept"]))
+    tab.click("Save")
+    tab.expect_status("Saved")
+    assert sorted(api.read(path)["policies"]) == ["kept", "mine"]
+
+
+def test_member_that_is_removed_at_the_same_moment_does_not_return(tab, api):
+    name, group_id = create_group(api)
+    leaver, joiner = (api.write("identity/entity", name=unique("person"))["data"]["id"] for _ in range(2))
+    path = f"identity/group/id/{group_id}"
+    api.write(path, member_entity_ids=[leaver])
+    tab.go(f"identity/entity/id/{joiner}")
+    tab.click("Edit")
+    pick(tab, "Groups", name)
+    save_just_before(tab, path, lambda: api.write(path, member_entity_ids=[]))
+    tab.click("Save")
+    tab.expect_status("Saved")
+    assert api.read(path)["member_entity_ids"] == [joiner]
+
+
+def test_role_keeps_a_change_that_is_saved_at_the_same_moment(tab, api):
+    path = f"{api.mount('pki')}/roles/web"
+    api.write(path, allowed_domains="a.example", allow_subdomains=True)
+    tab.go(f"{path}?view=edit")
+    tab.fill("Allowed domains", "a.example, mine.example")
+    save_just_before(tab, path, lambda: api.write(path, allowed_domains="a.example", allow_subdomains=False))
+    tab.click("Save")
+    tab.expect_title("web")
+    role = api.read(path)
+    assert (role["allowed_domains"], role["allow_subdomains"]) == (["a.example", "mine.example"], False)
+
+
+def test_new_role_does_not_replace_one_that_is_created_at_the_same_moment(tab, api):
+    path = f"auth/approle/role/{unique('web')}"
+    tab.go(f"{path}?view=edit")
+    save_just_before(tab, path, lambda: api.write(path, token_policies="theirs"))
+    tab.click("Create")
+    tab.expect_text("already exists")
+    assert api.read(path)["token_policies"] == ["theirs"]

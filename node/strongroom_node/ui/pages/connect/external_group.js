@@ -1,6 +1,6 @@
 // The external group of a team. Unlike a role's policies, it shows on a person's page, and can approve requests.
 
-import { remove, write } from "../../api.js";
+import { read, remove, write, writeOnto } from "../../api.js";
 import { findMount } from "../../catalog.js";
 import { updateShared } from "./resources.js";
 
@@ -26,12 +26,14 @@ export async function grantToGroup({ mountPath, alias, name, policies }, onUndo)
 	const { accessor } = findMount(mountPath);
 	const group = await lookUpGroup({ alias_name: alias, alias_mount_accessor: accessor });
 	if (group) {
-		const before = { policies: group.policies ?? [] };
+		const path = GROUP + group.id;
+		const basis = await read(path);
+		const before = { policies: basis?.policies ?? [] };
 		const body = { policies: [...new Set([...before.policies, ...policies])] };
-		return updateShared({ what: `group ${group.name}`, path: GROUP + group.id, body }, before, onUndo);
+		return updateShared({ what: `group ${group.name}`, path, body, basis }, before, onUndo);
 	}
 	const body = { name: await chooseName(name, mountPath), type: "external", policies };
-	const { id } = (await write("identity/group", body)).data;
+	const { id } = (await writeOnto(null, "identity/group", body)).data;
 	onUndo(`group ${body.name}`, () => remove(GROUP + id));
 	await write("identity/group-alias", { name: alias, mount_accessor: accessor, canonical_id: id });
 }

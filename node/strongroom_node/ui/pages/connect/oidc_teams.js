@@ -71,6 +71,6 @@ export async function addTeam({ mountPath, roleName, name, group, policies, sett
 	if (group !== null) await grantToGroup({ mountPath, alias: group, name, policies }, onUndo);
 	const base = role ? extendRole(role, settings) : buildRole(settings);
 	const body = group === null ? admitEveryone(base, policies) : admitGroups(base, [group]);
-	const resource = { what: `role ${roleName}`, path: `${mountPath}role/${roleName}`, body };
+	const resource = { what: `role ${roleName}`, path: `${mountPath}role/${roleName}`, body, basis: role };
 	await updateShared(resource, role && selectFields(role), onUndo);
 }

@@ -1,10 +1,10 @@
 // The mounts, policies and roles that a guide creates. It only adds to what it has not created itself.
 
-import { read, remove, write } from "../../api.js";
+import { read, remove, write, writeOnto } from "../../api.js";
 import { findMount, refreshMounts } from "../../catalog.js";
 import { runWithRollback } from "../../components/job_form.js";
 import { isEmpty } from "../../field_values.js";
-import { createRebase, selectChanges } from "../../merge.js";
+import { createRebase, retryIfChanged, selectChanges } from "../../merge.js";
 import { invalidateChoices } from "../../references.js";
 import { requireUnchanged } from "../../undo.js";
 import { listHolderNames } from "../policies/holders.js";
@@ -48,13 +48,14 @@ export async function ensureMount(path, types, options = {}) {
 
 /**
  * Write a resource that several runs of a guide share. `before` has its previous fields, or is null if it is new.
- * @param {Resource} resource
+ * `basis` is the record from which `body` was computed.
+ * @param {Resource & {basis: object | null}} resource
  * @param {object | null} before
  * @param {OnUndo} onUndo
  */
-export async function updateShared({ what, path, body }, before, onUndo) {
+export async function updateShared({ what, path, body, basis }, before, onUndo) {
 	const readFields = () => read(path).then((current) => Object.keys(body).map((name) => current?.[name]));
-	await write(path, body);
+	await writeOnto(basis, path, body);
 	const written = await readFields();
 	onUndo(`version of the ${what}`, async () => {
 		await requireUnchanged(readFields, written, `The ${what}`); // another run may have added a team since
@@ -84,12 +85,13 @@ async function createUpdater({ what, path, body: written }) {
 	const lists = Object.entries(written).filter(([, value]) => Array.isArray(value));
 	const base = { ...(await read(path)), ...Object.fromEntries(lists) };
 	const rebase = createRebase({ name: `The ${what}`, base, read: () => read(path) });
-	return async (body) => {
+	async function update(body) {
 		const { changes, current } = await rebase(selectChanges(written, body));
 		// Some roles reset a field that a write omits.
 		const unchanged = Object.keys(body).map((key) => [key, current[key] ?? body[key]]);
-		if (!isEmpty(changes)) await write(path, { ...Object.fromEntries(unchanged), ...changes });
-	};
+		if (!isEmpty(changes)) await writeOnto(current, path, { ...Object.fromEntries(unchanged), ...changes });
+	}
+	return (body) => retryIfChanged(() => update(body));
 }
 
 /**

@@ -82,7 +82,7 @@ async function saveRole({ mount, signal }, state) {
 	const [create, allow] = buildRequests(mount, state);
 	const expected = [getPreset(state) && ACL_WARNING, allow && NOT_ALLOWED_WARNING].filter(Boolean);
 	await runWithRollback(async (onFailure) => {
-		await send({ ...create, ownWarnings: new RegExp(expected.join("|"), "g") });
+		await send({ ...create, basis: null, ownWarnings: new RegExp(expected.join("|"), "g") });
 		if (isReadable) onFailure("role", () => remove(path));
 		if (allow) await send(allow);
 	});

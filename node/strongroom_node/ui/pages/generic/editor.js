@@ -9,7 +9,7 @@ import { createShownOnce } from "../../components/shown_once.js";
 import { announce } from "../../components/status.js";
 import { isEqual } from "../../diff.js";
 import { formatLabel } from "../../format.js";
-import { createRebase } from "../../merge.js";
+import { createRebase, retryIfChanged } from "../../merge.js";
 import { fillTemplate, matchEndpoint } from "../../openapi.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
 import { confirmKeyChange } from "../transit/change_effects.js";
@@ -34,15 +34,16 @@ export async function openEditor(page) {
 	const once = createShownOnce(page);
 	let result = null;
 	const rebase = createEditRebase(page, edit, path);
-	async function submit({ [CONSENT]: hasConsent, ...edited }) {
-		const { current, changes } = await rebase(edited);
+	const submit = (values) => retryIfChanged(() => saveOntoCurrent(values));
+	async function saveOntoCurrent({ [CONSENT]: hasConsent, ...edited }) {
+		const { current, changes, basis } = await rebase(edited);
 		requireReentered(current, changes, hasConsent ? unreadable : []);
 		const request = buildRequest(current, changes);
 		if (matchEndpoint(endpoints, request.recordPath)?.endpoint !== endpoint) {
 			throw Object.assign(new Error("This name would address another path."), { field: open.at(-1)?.name });
 		}
 		if (!(await confirmKeyChange(mount, request, current.before))) throw new Error("Nothing was saved.");
-		const response = await save(current, request);
+		const response = await save(current, { ...request, basis });
 		// Some secrets are returned only once, such as the seed of a TOTP key.
 		const hasNews = Object.keys(response.data ?? {}).some((key) => !(key in (response.stored ?? {})));
 		if (hasNews) holdSecrets(once, target, response);
@@ -77,16 +78,18 @@ export async function openEditor(page) {
 		);
 }
 
-/** Return a function that describes the edit of the record as it is now, with the changes to write onto it. */
+/** Return a function that describes the edit of the record as it is now, with the changes to write onto it, and their `basis`. */
 function createEditRebase(page, edit, path) {
 	let current = edit;
-	if (!edit.before) return async (changes) => ({ current, changes });
+	let basis = edit.isNew && edit.target.hasETag ? null : undefined;
+	if (!edit.before) return async (changes) => ({ current, changes, basis });
 	async function read() {
-		current = describeEdit(page, await readRecord(edit.endpoint, path), false);
+		basis = await readRecord(edit.endpoint, path);
+		current = describeEdit(page, basis, false);
 		return current.before;
 	}
 	const rebase = createRebase({ name: path.split("/").at(-1), base: edit.before, read, fields: edit.fields });
-	return (edited) => rebase(edited).then(({ changes }) => ({ current, changes }));
+	return (edited) => rebase(edited).then(({ changes }) => ({ current, changes, basis }));
 }
 
 const formatLabels = (fields) =>
@@ -129,7 +132,7 @@ async function save(edit, request) {
 	const can = await loadCapabilities([path]);
 	const isReadable = isAllowed(can, endpoint, path, "read");
 	const read = async () => pickWritable(await readRecord(endpoint, path), edit.writable);
-	const nameField = isNew && endpoint.parameters.at(-1)?.name;
+	const nameField = endpoint.parameters.findLast((parameter) => !edit.values[parameter.name])?.name;
 	if (isReadable && isNew)
 		await requireUnchanged(read, null, name).catch((error) => {
 			throw Object.assign(error, { field: nameField });

@@ -1,6 +1,6 @@
 // Require MFA in one flow: choose a method and who needs it, enroll those who would be locked out, and enforce it.
 
-import { loadCapabilities, read, remove, write } from "../../api.js";
+import { loadCapabilities, read, remove, write, writeOnto } from "../../api.js";
 import { catalog } from "../../catalog.js";
 import { Button, Field } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
@@ -8,7 +8,7 @@ import { JobForm, TextField } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
-import { createRebase, selectChanges } from "../../merge.js";
+import { createRebase, retryIfChanged, selectChanges } from "../../merge.js";
 import { GROUPS, mountSource } from "../../references.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
@@ -151,13 +151,14 @@ async function createMethod({ issuer, canSelfEnroll }) {
 	return { ...settings, id: data.method_id, name, type: "totp" };
 }
 
-/** Return the `changes` to write, and the `merged` enforcement that results from them. */
+/** Return the `changes` to write onto the `current` enforcement, and the `merged` one that results from them. */
 async function planWrite(state, { stored, rebase }, body) {
 	const name = state.name.trim();
 	if (!name || name.includes("/")) throw new Error("The name cannot be blank or contain a slash.");
 	if (!stored) await requireUnchanged(() => read(ENFORCEMENTS + name), null, name);
-	const { changes, current } = stored ? await rebase(selectChanges(stored, body)) : { changes: body, current: {} };
-	return { changes, merged: Object.fromEntries(Object.keys(body).map((key) => [key, changes[key] ?? current[key]])) };
+	const { changes, current } = stored ? await rebase(selectChanges(stored, body)) : { changes: body, current: null };
+	const merged = Object.fromEntries(Object.keys(body).map((key) => [key, changes[key] ?? current?.[key]]));
+	return { changes, current, merged };
 }
 
 async function check(state, flow, buildBody) {
@@ -182,7 +183,11 @@ async function save(state, flow, body) {
 	const isReviewed = !Object.keys(selectChanges(body, merged)).length;
 	const review = isReviewed ? state.review : await openReview(merged, { ...flow, methods: await listAll(METHODS) });
 	const { lockedOut, canSelfEnroll } = review;
-	const run = async () => write(ENFORCEMENTS + name, (await planWrite(state, flow, body)).changes);
+	const run = () =>
+		retryIfChanged(async () => {
+			const { changes, current } = await planWrite(state, flow, body);
+			await writeOnto(current, ENFORCEMENTS + name, changes);
+		});
 	if (lockedOut?.length && !canSelfEnroll) {
 		const text = "Their logins fail until they are enrolled. Their existing tokens stay valid.";
 		if (!(await confirmAction({ title: `Lock out ${countPeople(lockedOut)}?`, text, action: "Require anyway", run })))

@@ -1,6 +1,6 @@
 // Add a person: the entity, its alias, its memberships and its user, together.
 
-import { loadCapabilities, read, remove, send, write } from "../../api.js";
+import { loadCapabilities, read, remove, send, write, writeOnto } from "../../api.js";
 import { catalog } from "../../catalog.js";
 import { Button, Field, Notice } from "../../components/basics.js";
 import { JobForm, SelectField, TextField } from "../../components/job_form.js";
@@ -212,12 +212,12 @@ async function completePerson(person, isRetry) {
 	const entity = isRetry ? (await write(LOOKUP, person.id ? { id: person.id } : { name })).data : null;
 	// The alias is written only once the ID is known, so such an entity is a colleague's.
 	if (entity?.aliases.length && !person.id) throw new Error(`A person named ${name} already exists.`);
-	person.id = entity?.id ?? (await write("identity/entity", { name, policies })).data.id;
+	person.id = entity?.id ?? (await writeOnto(null, "identity/entity", { name, policies })).data.id;
 	if (mount && !entity?.aliases.length)
 		await write("identity/entity-alias", { name: username, mount_accessor: mount.accessor, canonical_id: person.id });
 	for (const groupID of groupIDs) await changeMembers(groupID, { added: [person.id] });
 	// Last, so that the user cannot log in before the MFA enforcements of the groups apply.
-	if (newUserPath && !(isRetry && (await read(newUserPath)))) await write(newUserPath, { password });
+	if (newUserPath && !(isRetry && (await read(newUserPath)))) await writeOnto(null, newUserPath, { password });
 }
 
 // A user without its entity could log in without the MFA enforcements of the groups.

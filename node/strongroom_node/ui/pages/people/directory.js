@@ -1,9 +1,10 @@
 // Read entities, users and groups, and change memberships.
 
-import { list, loadCapabilities, read, write } from "../../api.js";
+import { list, loadCapabilities, read, writeOnto } from "../../api.js";
 import { catalog } from "../../catalog.js";
 import { mapConcurrently } from "../../concurrency.js";
 import { shortenUUIDs } from "../../format.js";
+import { retryIfChanged } from "../../merge.js";
 import { GROUPS, getChoices } from "../../references.js";
 
 /** @import { Source } from "../../references.js" */
@@ -203,12 +204,14 @@ export function subtract(values, others) {
 }
 
 /** Add and remove members. The API takes the whole list, so read it again to keep what others have changed meanwhile. */
-export async function changeMembers(groupID, { added = [], removed = [] }) {
+export const changeMembers = (groupID, changes) => retryIfChanged(() => writeMembers(groupID, changes));
+
+async function writeMembers(groupID, { added = [], removed = [] }) {
 	const group = await read(GROUP + groupID);
 	if (!group) throw new Error("One of the groups does not exist.");
 	if (group.type === "external" && added.length)
 		throw new Error(`${group.name} is an external group: its auth method sets the members.`);
 	const members = new Set([...subtract(group.member_entity_ids, removed), ...added]);
 	const confirmation = group.type === "external" && { remove_external_members: true };
-	await write(GROUP + groupID, { member_entity_ids: [...members], ...confirmation });
+	await writeOnto(group, GROUP + groupID, { member_entity_ids: [...members], ...confirmation });
 }

@@ -1,6 +1,6 @@
 // Create a group, or change its name, policies and subgroups.
 
-import { loadCapabilities, read, remove, write } from "../../api.js";
+import { loadCapabilities, read, remove, write, writeOnto } from "../../api.js";
 import { catalog } from "../../catalog.js";
 import { Button } from "../../components/basics.js";
 import { JobForm, runWithRollback, SelectField, TextField } from "../../components/job_form.js";
@@ -8,7 +8,7 @@ import { Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
 import { pluralize } from "../../format.js";
-import { createRebase, selectChanges } from "../../merge.js";
+import { createRebase, retryIfChanged, selectChanges } from "../../merge.js";
 import { GROUPS, POLICIES } from "../../references.js";
 import { link, navigate } from "../../router.js";
 import { requireUnchanged } from "../../undo.js";
@@ -46,9 +46,13 @@ export async function openGroupEditor(page) {
 		...(isExternal() ? { type: "external" } : { member_group_ids: subgroups.values }),
 		...(isNew && !isExternal() && { member_entity_ids: members.values }),
 	});
+	async function update() {
+		const { changes, current } = await rebase(selectChanges(group, buildBody()));
+		await writeOnto(current, path, changes);
+	}
 	async function submit() {
 		const id = isNew ? await createGroup(buildBody(), state) : group.id;
-		if (!isNew) await write(path, (await rebase(selectChanges(group, buildBody()))).changes);
+		if (!isNew) await retryIfChanged(update);
 		state.isSaved = true;
 		navigate(GROUP + id);
 		announce(`${isNew ? "Created" : "Saved"} ${state.name.trim()}.`);
@@ -99,13 +103,13 @@ const SourceFields = (state, mounts) => [
 
 async function createGroup(body, { accessor, externalName }) {
 	if (!body.name) throw new Error("The name cannot be blank.");
-	// A write would change the group that has this name. Release 0.9.0 would also take another group's alias.
+	// A write would change the group that has this name.
 	await requireUnchanged(() => read(`identity/group/name/${body.name}`), null, body.name);
 	const name = externalName.trim();
 	const owner = accessor && (await write(LOOKUP, { alias_name: name, alias_mount_accessor: accessor })).data;
 	if (owner) throw new Error(`${name} already sets the members of ${owner.name}.`);
 	return runWithRollback(async (onFailure) => {
-		const { id } = (await write("identity/group", body)).data;
+		const { id } = (await writeOnto(null, "identity/group", body)).data;
 		onFailure("group", () => remove(GROUP + id));
 		if (accessor) await write(ALIAS, { name, mount_accessor: accessor, canonical_id: id });
 		return id;

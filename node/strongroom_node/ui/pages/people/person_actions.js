@@ -1,12 +1,12 @@
 // The dialogs that change a person.
 
-import { list, read, remove, write } from "../../api.js";
+import { list, read, remove, write, writeOnto } from "../../api.js";
 import { Button } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { JobForm, TextField } from "../../components/job_form.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
-import { createRebase, selectChanges } from "../../merge.js";
+import { createRebase, retryIfChanged, selectChanges } from "../../merge.js";
 import { POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { navigate, reload } from "../../router.js";
@@ -55,9 +55,13 @@ export function editPerson(entity, membership) {
 		},
 	});
 	const rebase = createRebase({ name: entity.name, base: entity, read: () => read(path) });
+	async function update() {
+		const edited = { name: state.name.trim(), policies: policies.values };
+		const { changes, current } = await rebase(selectChanges(entity, edited));
+		if (Object.keys(changes).length) await writeOnto(current, path, changes);
+	}
 	async function submit() {
-		const { changes } = await rebase(selectChanges(entity, { name: state.name.trim(), policies: policies.values }));
-		if (Object.keys(changes).length) await write(path, changes);
+		await retryIfChanged(update);
 		for (const id of subtract(groups.values, entity.direct_group_ids)) await changeMembers(id, { added: [entity.id] });
 		for (const id of subtract(entity.direct_group_ids, groups.values))
 			await changeMembers(id, { removed: [entity.id] });

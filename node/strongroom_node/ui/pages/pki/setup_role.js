@@ -46,7 +46,7 @@ export function openRoleSetup(page) {
 	async function submit(changes) {
 		const request = buildRequest(changes);
 		if (can(`${mount.path}roles/{name}`, "read")) await requireUnchanged(() => read(request.path), null, request.name);
-		await send(request);
+		await send({ ...request, basis: null });
 		announce(`Created ${request.name}.`);
 		navigate(`${mount.path}issue/${request.name}`, { view: "setup" });
 	}

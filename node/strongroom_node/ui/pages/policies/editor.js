@@ -47,9 +47,13 @@ async function reviewAndSave({ name, before, edited, signal }) {
 		];
 		const question = { title: "Review changes", text: review, action: "Save", kind: "primary", run() {} };
 		if (!(await confirmAction(question))) return false;
-		if (before !== null && (await readText(name)) !== current) return reviewAndSave({ name, before, edited, signal });
 	}
-	await savePolicy(name, current, text);
+	try {
+		await savePolicy(name, current, text);
+	} catch (error) {
+		if (error.status !== 412 || before === null) throw error;
+		return reviewAndSave({ name, before, edited, signal });
+	}
 	return true;
 }
 

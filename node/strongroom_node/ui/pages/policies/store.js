@@ -1,9 +1,9 @@
 // Read, save and delete policies, each change with its undo.
 
-import { loadCapabilities, read, remove, write } from "../../api.js";
+import { APIError, loadCapabilities, read, remove, write } from "../../api.js";
 import { announce } from "../../components/status.js";
 import { navigate } from "../../router.js";
-import { offerRevert, requireUnchanged } from "../../undo.js";
+import { offerRevert } from "../../undo.js";
 
 export const BASE = "sys/policies/acl/";
 
@@ -12,29 +12,45 @@ export const readText = async (name) => (await read(BASE + name))?.policy ?? nul
 export const buildCrumbs = (name) => [[BASE, BASE], ...(name ? [[name, BASE + name]] : [])];
 export const isParseError = (error) => error.status === 400 && error.message.includes("failed to parse policy");
 
-/** Write a policy with the expiry and `cas_required` of `stored`, which a write of only the text would remove. */
-function writeWithSettings(name, policy, stored) {
-	const expiry = stored?.expiration ? { expiration: stored.expiration } : {};
-	const guard = stored?.cas_required ? { cas_required: true, cas: stored.version } : {};
-	return write(BASE + name, { policy, ...expiry, ...guard });
+const CAS_CREATE_ONLY = -1;
+
+/** Return an error with the status of a failed precondition, so that `retryIfChanged` merges again. */
+function buildConflict(name, before, current) {
+	const change = before === null ? "already exists" : `was ${current === null ? "deleted" : "changed"} in the meantime`;
+	return new APIError(412, `${name} ${change}.`);
 }
 
-/** Replace the text of a policy that the token may read, and keep its settings. */
-export const replaceText = async (name, text) => writeWithSettings(name, text, await read(BASE + name));
+/** Write a policy onto the version of `stored`, with its expiry and `cas_required`, which a write would otherwise remove. */
+async function writeWithSettings(name, policy, stored) {
+	const expiry = stored?.expiration ? { expiration: stored.expiration } : {};
+	const cas = stored?.version || CAS_CREATE_ONLY;
+	const guard = stored?.cas_required ? { cas_required: true, cas } : { cas };
+	await write(BASE + name, { policy, ...expiry, ...guard }).catch((error) => {
+		const isStale = error.status === 400 && error.message.includes("check-and-set parameter");
+		throw isStale ? buildConflict(name, cas === CAS_CREATE_ONLY ? null : stored.policy) : error;
+	});
+}
+
+/** Replace the text `before` of a policy that the token may read, and keep its settings. `before` is null for a new one. */
+export async function replaceText(name, before, text) {
+	const stored = await read(BASE + name);
+	const current = stored?.policy ?? null;
+	if (current !== before) throw buildConflict(name, before, current);
+	await writeWithSettings(name, text, stored);
+}
 
 /** Save a policy unless its stored text differs from `before`, which is null for a new one. */
 export async function savePolicy(name, before, text) {
 	const path = BASE + name;
 	const can = await loadCapabilities([path]);
 	const readCurrent = () => readText(name);
-	if (can(path, "read")) await requireUnchanged(readCurrent, before, name);
-	await (before === null ? write(path, { policy: text }) : replaceText(name, text));
+	await (before === null ? writeWithSettings(name, text, null) : replaceText(name, before, text));
 	const message = { name, path, text: `Saved policy ${name}.`, read: readCurrent };
 	if (before !== null) {
 		await offerRevert({
 			...message,
 			effect: "Undo restores the previous text.",
-			revert: () => replaceText(name, before),
+			revert: () => replaceText(name, text, before),
 		});
 	} else if (can(path, "read", "delete")) {
 		await offerRevert({

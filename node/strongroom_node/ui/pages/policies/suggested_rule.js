@@ -1,9 +1,10 @@
 // Add the rule that Explain access suggests: by default to a policy that only the caller holds.
 
-import { loadCapabilities, read, remove, write } from "../../api.js";
+import { loadCapabilities, read, remove, writeOnto } from "../../api.js";
 import { Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { TextDiff } from "../../components/diff.js";
+import { retryIfChanged } from "../../merge.js";
 import { h } from "../../render.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
 import { ENTITY, formatName, formatTypedName } from "../people/directory.js";
@@ -62,12 +63,14 @@ function appendRule(name, text, rule) {
 }
 
 /** Add a policy to an entity's own, or remove it. Resolves to whether that changed anything. */
-async function setAttached(entity, name, isAttached) {
+const setAttached = (entity, name, isAttached) => retryIfChanged(() => writeAttached(entity, name, isAttached));
+
+async function writeAttached(entity, name, isAttached) {
 	const current = await read(ENTITY + entity.id);
 	if (!current) throw new Error(`${formatName(entity)} was deleted in the meantime.`);
 	if (current.policies.includes(name) === isAttached) return false;
 	const others = current.policies.filter((other) => other !== name);
-	await write(ENTITY + entity.id, { policies: isAttached ? [...others, name] : others });
+	await writeOnto(current, ENTITY + entity.id, { policies: isAttached ? [...others, name] : others });
 	return true;
 }
 
@@ -81,17 +84,23 @@ export async function previewRule({ target, rule, explainWith, onchange }) {
 	const shown = await readText(name);
 	const proposed = appendRule(name, shown, rule);
 	const [audience, outcome] = await Promise.all([loadAudience(target), explainWith({ [name]: proposed })]);
-	async function run() {
-		// The rule repeats what the caller's other rules grant and restrict, so it must still fit them.
-		await requireUnchanged(async () => (await explainWith({})).suggested_rule, rule, "The caller's access");
+	async function addRule() {
 		const before = await readText(name);
 		if (before === null && !entity) throw new Error(`${name} was deleted in the meantime.`);
 		// An earlier attempt may have written the rule, but failed to attach the policy.
-		if (!before?.includes(rule.trimEnd())) await replaceText(name, appendRule(name, before, rule));
+		if (before?.includes(rule.trimEnd())) return { before, after: before };
+		const after = appendRule(name, before, rule);
+		await replaceText(name, before, after);
+		return { before, after };
+	}
+	async function run() {
+		// The rule repeats what the caller's other rules grant and restrict, so it must still fit them.
+		await requireUnchanged(async () => (await explainWith({})).suggested_rule, rule, "The caller's access");
+		const { before, after } = await retryIfChanged(addRule);
 		const isNewlyAttached = entity && (await setAttached(entity, name, true));
 		async function revert() {
 			if (isNewlyAttached) await setAttached(entity, name, false);
-			await (before === null ? remove(BASE + name) : replaceText(name, before));
+			await (before === null ? remove(BASE + name) : replaceText(name, after, before));
 		}
 		await offerRevert({
 			name,
