@@ -6,13 +6,11 @@ the record's contents cannot be tested against it. All nodes store the same ciph
 
 import hashlib
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from strongroom_storage.entry import BODY_OFFSET, encode_key
 from strongroom_storage.overlay import Overlay
-
-if TYPE_CHECKING:
-    from strongroom_storage.barrier.barrier import Barrier
+lazy from strongroom_storage.barrier.barrier import Barrier
 
 _VERSION_BYTES: Final = 16
 
@@ -20,7 +18,7 @@ _VERSION_BYTES: Final = 16
 class RecordKeys:
     """The full keys of a record. The first exists whenever the record does.
 
-    A key that ends with a slash stands for the names below it, such as the members of a group.
+    A key that ends with a slash represents the names below it, such as the members of a group.
     """
 
     __slots__ = ("_barrier", "_keys")

@@ -230,8 +230,7 @@ class Records[T]:
 
         `sys/settings` reports the output of `describe` as operator configuration, unless `setting` is False.
         With `describe` or `build_record`, `read` or `write` replaces only the handler. Such a write returns no data.
-        With `watchable`, clients can watch both paths through `sys/watch`. The records must then be in the engine's own
-        view, and the responses must depend only on the records.
+        `watchable` allows `sys/watch`. The responses must then depend only on the records, in the engine's own view.
 
         `allowed_during_takeover_hold` allows writes during the hold, the period after a takeover in which the cluster
         changes no external system. It is True by default unless the engine has its own `write` or `delete`.
