@@ -7,12 +7,14 @@ from itertools import batched, count, repeat
 from support.harness.usage import FOLDER
 
 from benchmarks.jobs.clients import enable_mounts
-from benchmarks.jobs.job import Bound, Job, Rounds, list_writes
+from benchmarks.jobs.folders import LISTINGS
+from benchmarks.jobs.job import Bound, Job, Rounds, list_secrets, list_writes
 from benchmarks.jobs.workspace import Request, Workspace
 from benchmarks.macro.certificates import create_ca, sign_leaves
 from benchmarks.macro.peers import AUDIT
 
 TEAM_SIZE = 25
+SAVES = 20
 AUDITOR_RULES = 'path "*" { capabilities = ["read", "update", "list", "sudo"] }'
 
 
@@ -102,6 +104,30 @@ def read_entities(space: Workspace, size: int) -> Rounds:
     return repeat(space.plan_requests(("GET", f"identity/entity/id/{entity_id}", None) for entity_id in entity_ids))
 
 
+def save_group(space: Workspace, size: int) -> Rounds:
+    """Read a group, and write its members back without the first, if it is unchanged. OpenBao ignores that condition."""
+    path = "identity/group/name/staff"
+    space.prepare(("POST", "identity/entity", {"name": f"person{number}"}) for number in range(size))
+    space.write(path, member_entity_ids=space.peer.request("LIST", "identity/entity/id")["data"]["keys"])
+    cluster = space.peer.cluster
+
+    def save() -> None:
+        for _ in range(SAVES):
+            current = cluster.root(cluster["n0"], "GET", path)
+            body = {"member_entity_ids": current.data["member_entity_ids"][1:]}
+            headers = {"If-Match": current.headers.get("ETag", "*")}
+            if (reply := cluster["n0"].request("POST", path, body, cluster.token, headers)).status >= 300:
+                raise SystemExit(f"a save failed: {reply.errors}")
+
+    return repeat(save)
+
+
+def list_trash(space: Workspace, size: int) -> Rounds:
+    space.prepare(list_writes("kv/data/app", size))
+    space.prepare(("DELETE", f"kv/metadata/app/{name}", None) for name, _ in list_secrets(size))
+    return repeat(space.plan_command("trash list", VAULT_TOKEN=space.create_token(AUDITOR_RULES)))
+
+
 def create_role_tokens(space: Workspace, role: str, size: int) -> None:
     space.write(f"auth/token/roles/{role}", allowed_policies=["bench"], orphan=True)
     space.prepare(size * [("POST", f"auth/token/create/{role}", {"ttl": "1h"})])
@@ -178,6 +204,8 @@ JOBS = (
     Job("crl", "100 downloads of a DER CRL", "entries", 5000, 500, download_crl, target=1.8),
     Job("try", "`policy try -audit`", "MiB", 117, 12, try_policy, HASH, 0.4),
     Job("review", "`policy review`", "entities", 500, 5000, review_access, ENTITY_READS),
+    Job("save-group", f"{SAVES} conditional saves of a group", "members", 500, 5000, save_group),
+    Job("trash", "`trash list`", "secrets", 1000, 10_000, list_trash, LISTINGS),
     Job("revoke-certificates", "Certificate revocations", "certificates", 5000, 500, revoke_certificates),
     Job("revoke-prefix", "Revoking a prefix", "tokens", 1000, 10_000, revoke_prefix),
     Job("delete-role", "Deleting a role", "tokens", 1000, 10_000, delete_role, PREFIX),

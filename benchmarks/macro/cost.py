@@ -56,6 +56,7 @@ _NODE_WRITE = Case("kv-write", tls=True, audit=True)
 ROWS = (
     Row("read-100", "Read, 100 per second", replace(_READ, rate=100), 1.3),
     Row("write-20", "Write, 20 per second", replace(_WRITE, rate=20)),
+    Row("encrypt-100", "Encrypt, 100 per second", replace(_ENCRYPT, rate=100)),
     Row("connect", "Read on a new TLS connection, P-256", replace(_CONNECT, curve="prime256v1"), 1.0),
     Row("connect-p384", "Read on a new TLS connection, P-384", replace(_CONNECT, curve="secp384r1"), 1.0),
     Row("read", "Read, saturated", _READ, 3.5),
