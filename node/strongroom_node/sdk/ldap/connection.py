@@ -332,6 +332,8 @@ class Connection:
             _check_result(content)
 
     def _send(self, request: bytes, controls: bytes = b"") -> None:
+        if self._transport.is_closing():  # uvloop would raise RuntimeError
+            raise DirectoryDisconnected("the directory closed the connection")
         self._message_id += 1
         self._transport.write(encode_element(SEQUENCE, encode_integer(self._message_id), request, controls))
 

@@ -3,6 +3,8 @@
 import asyncio
 
 import pytest
+import uvloop
+from support.harness.polling import wait_until
 from support.servers.server import free_port
 from support.servers.slapd import PEOPLE
 
@@ -101,3 +103,17 @@ async def test_concurrent_operations_are_limited(create_directory, monkeypatch):
     resume.set()
     await asyncio.gather(*waiting)
     assert await directory.run(bind_as_ann)
+
+
+def test_idle_connection_that_the_server_has_closed_is_replaced_on_uvloop(scripted):
+    async def bind_on_two_connections():
+        async with scripted(message(1, success(0x61))) as port:
+            directory = Directory(Settings(url=f"ldap://127.0.0.1:{port}"))
+            first = await directory.run(bind_as_ann)
+            first._transport.abort()
+            await wait_until(lambda: not first.is_open)
+            second = await directory.run(bind_as_ann)
+            await close_and_wait(*directory._idle)
+            return first is not second
+
+    assert uvloop.run(bind_on_two_connections())
