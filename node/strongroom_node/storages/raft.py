@@ -24,7 +24,7 @@ def create_raft_member(
         config=core.config,
         seal_manager=core.seal_manager,
         now=core.now,
-        on_removed=core.on_unable_to_serve,
+        on_removed=core.on_removed,
     )
     return create_member(store, create_coordination, core, hooks, member_type)
 

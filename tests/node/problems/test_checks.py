@@ -7,6 +7,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+from structlog.testing import capture_logs
 from support.fakes.kms import FakeKMS
 from support.harness.namespaces import create_namespaces, create_token
 from support.harness.node import START, running_node
@@ -20,6 +21,7 @@ from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.files.names import build_rotated_name
 from strongroom_node.audit.manager import DeviceRestrictions
+from strongroom_node.core.ceremonies.seal_manager import SealReason
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.runtime.problems import disks, flood, rates, records
 from strongroom_node.runtime.problems.node import check_audit_devices, describe_public_problems
@@ -591,3 +593,13 @@ async def test_public_list_has_only_the_conditions_that_make_the_leader_fail_wri
         monkeypatch.setattr(node.cluster.statuses, "find_peer_conditions", reported.get)
         entries = describe_public_problems(node.core)["problems"]
         assert [(entry["code"], entry["node"]) for entry in entries] == [("audit_failing", "(active)")]
+
+
+async def test_node_logs_and_publishes_why_it_is_sealed():
+    async with running_node() as node:
+        assert "seal_reason" not in node.core.seal_manager.get_seal_status()
+        with capture_logs() as logs:
+            await node.request("update", "sys/seal")
+        assert [line["reason"] for line in logs if line["event"] == "vault is sealed"] == [SealReason.REQUESTED]
+        (entry,) = describe_public_problems(node.core)["problems"]
+        assert entry["summary"] == f"The node is sealed: {SealReason.REQUESTED}"

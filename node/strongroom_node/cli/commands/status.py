@@ -30,6 +30,7 @@ SEAL_STATUS_FIELDS: Final = (
     "build_date",
     "migration",
     "seal_unavailable",
+    "seal_reason",
     "cluster_name",
     "cluster_id",
     "removed_from_cluster",
@@ -143,6 +144,8 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
 def _build_seal_condition_rows(status: Body) -> list[tuple[str, str]]:
     """Return the rows that report a seal migration, an unavailable seal, or what the node is waiting for."""
     rows = [("Seal Migration in Progress", "true")] if status.get("migration") else []
+    if status.get("seal_reason"):
+        rows.append(("Seal Reason", format_go_value(status["seal_reason"])))
     if isinstance(unavailable := status.get("seal_unavailable"), dict):
         rows.append(("Seal Unavailable", format_go_value(unavailable.get("reason", ""))))
         rows.append(("Seal Retry In", f"{format_go_value(unavailable.get('retry_seconds', ''))}s"))

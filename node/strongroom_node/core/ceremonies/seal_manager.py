@@ -4,6 +4,7 @@ import asyncio
 import base64
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from enum import StrEnum
 from typing import Any
 
 import structlog
@@ -55,6 +56,16 @@ async def _do_nothing(*_arguments: object) -> None:
 
 def _build_empty_node_info() -> NodeInfo:
     return NodeInfo(version="", build_date="", storage_type="")
+
+
+class SealReason(StrEnum):
+    """Why a node has sealed itself. The value is shown without a token, so it names no caller."""
+
+    REQUESTED = "it was sealed on request, by operator seal or sys/seal"
+    REMOVED = "it was removed from its cluster"
+    KEYS_REPLACED = "its data was replaced by data with other keys"
+    UNSEAL_FAILED = "it could not start to serve after its unseal"
+    INITIALIZED = "it has just been initialized"
 
 
 class SealManager:
@@ -113,6 +124,8 @@ class SealManager:
         self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, clock, self._probe_copy)
         self.is_unsealed_by_recovery_keys = False
         """Whether recovery keys unsealed this node without a seal, until the seal is changed or the node is sealed."""
+        self.seal_reason: SealReason | None = None
+        """Why this process last sealed the node, or None if it has not."""
         self.auto_unsealer = AutoUnsealer(self.key_store, self._auto_unseal, clock)
         self.rekey = Rekey(self.key_store, on_root_key_change, is_recovery=False)
         self.rekey_recovery = Rekey(self.key_store, ignore_root_key_change, is_recovery=True)
@@ -219,9 +232,9 @@ class SealManager:
         """
         await self.key_store.run_exclusive(lambda: self._accept_invitation(invited_node))
 
-    async def seal(self) -> None:
+    async def seal(self, reason: SealReason = SealReason.REQUESTED) -> None:
         """Seal the barrier and discard all keys and ceremonies. Does nothing if the node is already sealed."""
-        await self.key_store.run_exclusive(self._seal_if_unsealed)
+        await self.key_store.run_exclusive(lambda: self._seal_if_unsealed(reason))
 
     async def stop_auto_unseal(self) -> None:
         """Stop auto-unseal, and wait for an attempt in progress to finish."""
@@ -234,7 +247,7 @@ class SealManager:
 
         An auto-unseal seal then unseals the new store. Raises what `AutoUnsealer.start` raises.
         """
-        await self.key_store.run_exclusive(self._seal_barrier)
+        await self.key_store.run_exclusive(lambda: self._seal_barrier(SealReason.KEYS_REPLACED))
         await self.auto_unsealer.start()
 
     async def stop(self) -> None:
@@ -257,6 +270,8 @@ class SealManager:
         }
         if self.is_sealed and self.auto_unsealer.failure is not None:
             status["seal_unavailable"] = self.auto_unsealer.failure.build_status_fields(self._clock())
+        if self.is_sealed and self.seal_reason not in {None, SealReason.INITIALIZED}:
+            status["seal_reason"] = str(self.seal_reason)
         if self.describe_self_init is not None and not self.is_initialized:
             status |= self.describe_self_init()
         if not self.is_sealed:
@@ -310,7 +325,7 @@ class SealManager:
         if token and init_request.root_recipient is not None:
             token = base64.b64encode(init_request.root_recipient.encrypt(token.encode())).decode()
         if not self.key_store.seal.stores_keys and not self.is_sealed:
-            await self._seal_barrier()
+            await self._seal_barrier(SealReason.INITIALIZED)
         return keys.build_response(token, warnings)
 
     async def _submit_unseal_share(self, share: bytes, body: UnsealBody) -> None:
@@ -358,9 +373,9 @@ class SealManager:
             await self._migration.commit()
             await self._rewrap_keys()
 
-    async def _seal_if_unsealed(self) -> None:
+    async def _seal_if_unsealed(self, reason: SealReason) -> None:
         if not self.is_sealed:
-            await self._seal_barrier()
+            await self._seal_barrier(reason)
             log.info("sealed")
 
     async def _use_seal(self, seal: Seal) -> None:
@@ -397,7 +412,7 @@ class SealManager:
             await self._on_unsealed()
             await self._migration.commit()  # a cluster node can write only now, if it is active
         except BaseException:
-            await self._seal_barrier()
+            await self._seal_barrier(SealReason.UNSEAL_FAILED)
             raise
         self.auto_unsealer.mark_unsealed()
         if self.uses_auto_unseal:
@@ -410,7 +425,8 @@ class SealManager:
         self._migration.reset()
         self._share_unsealer.reset()
 
-    async def _seal_barrier(self) -> None:
+    async def _seal_barrier(self, reason: SealReason) -> None:
+        self.seal_reason = reason
         await self._health_tasks.stop()
         self._reset_ceremonies()
         self.is_unsealed_by_recovery_keys = False

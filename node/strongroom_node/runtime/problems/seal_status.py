@@ -21,6 +21,7 @@ _AUTO_UNSEAL_REMEDY: Final = (
     f" {commands.RESTART}."
 )
 _SHAMIR_REMEDY: Final = f"Unseal it with {commands.UNSEAL}."
+_RESTART_REMEDY: Final = f"It does not unseal itself while it runs. To unseal it, run {commands.RESTART} on its host."
 _NOT_JOINED_REMEDY: Final = (
     f"{commands.SHOW_SERVICE} on its host shows why it has not joined. Check that its storage directory is the right"
     " one, and do not initialize it."
@@ -59,6 +60,9 @@ def explain_seal(status: Mapping[str, Any], *, node: str = "", since: float = 0.
     elif status.get("migration"):
         detail = "a seal migration is pending"
         remedy = f"Continue the migration with {commands.UNSEAL_FOR_MIGRATION}."
+    elif isinstance(status.get("seal_reason"), str):
+        detail = status["seal_reason"]
+        remedy = _SHAMIR_REMEDY if status.get("type") == "shamir" else _RESTART_REMEDY
     elif status.get("type") == "shamir":
         detail = "it waits for its unseal keys"
         remedy = _SHAMIR_REMEDY

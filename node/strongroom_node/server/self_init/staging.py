@@ -21,6 +21,7 @@ from strongroom_node.audit.manager import AuditManager
 from strongroom_node.config.initialize.stanza import SelfInitRequest
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
+from strongroom_node.core.ceremonies.seal_manager import SealReason
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.core import Core
@@ -70,7 +71,7 @@ async def stage_records(node: Core, requests: Sequence[SelfInitRequest], evaluat
     try:
         await core.start()
         await _configure_core(core, requests, evaluator)
-        await core.seal_manager.seal()  # stops all writers
+        await core.seal_manager.seal(SealReason.INITIALIZED)  # stops all writers
         records = _read_records(core)
     finally:
         await core.stop()
