@@ -19,6 +19,10 @@ class ProposalDiskHung(ProposalRejected):
     """This node's disk has missed its deadline. Nothing was written."""
 
 
+class ProposalRejectedByStorage(ProposalRejected):
+    """The database has rejected the write, as when its account lacks a privilege. Nothing was written."""
+
+
 class ProposalQuarantined(ProposalRejected):
     """This node's store is corrupt, so nothing may be read from it."""
 

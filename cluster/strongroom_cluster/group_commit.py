@@ -20,6 +20,7 @@ from strongroom_cluster.errors import (
     ProposalDiskHung,
     ProposalOutcomeUnknown,
     ProposalRejected,
+    ProposalRejectedByStorage,
     ProposalTimedOut,
 )
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
@@ -27,7 +28,7 @@ from strongroom_cluster.port import LeadershipState, OrderedLog
 from strongroom_cluster.stats import ObservationRing
 from strongroom_cluster.traces import build_request_tag
 from strongroom_cluster.write_tracker import CURRENT_WRITES
-from strongroom_storage.errors import CommitUnknown, DiskHung, LogBusy, LogFailed, LogFull, NotActive
+from strongroom_storage.errors import CommitUnknown, DiskHung, LogBusy, LogFailed, LogFull, NotActive, WriteRejected
 from strongroom_storage.log import Operation
 from strongroom_storage.write_future import WriteFuture
 
@@ -121,14 +122,14 @@ class GroupCommit:
         request_writes = CURRENT_WRITES.get()
         if request_writes is not None:
             if request_writes.store_generation != self._log.store_generation:
-                raise LogBusy("a snapshot was restored concurrently; nothing was written")
+                raise LogBusy("a snapshot was restored concurrently")
             request_writes.record_visible_writes(self._last_future)
         if self._is_interrupted:
             raise NotActive("the outcome of earlier writes is not known yet")
         if self._pause_reasons:
-            raise LogBusy(f"writes are paused while {self._pause_reasons[0]}; nothing was written")
+            raise LogBusy(f"writes are paused while {self._pause_reasons[0]}")
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
-            raise LogBusy("too many writes are waiting for the log")
+            raise LogBusy("too many writes are queued")
 
     def submit(self, operations: Sequence[Operation]) -> WriteFuture:
         """Queue one transaction. See `strongroom_storage.log.WriteLog`."""
@@ -152,7 +153,7 @@ class GroupCommit:
     def reject_stale_writes(self) -> None:
         """Reject all queued writes after the store was replaced, because they are based on the old state."""
         while self._queue:
-            self._queue.popleft().future.fail(LogBusy("a snapshot was restored concurrently; nothing was written"))
+            self._queue.popleft().future.fail(LogBusy("a snapshot was restored concurrently"))
         self._queued_bytes = 0
         self._wake_drain_waiters()
 
@@ -307,6 +308,8 @@ class GroupCommit:
 def _choose_error_type(error: BaseException) -> type[LogBusy]:
     if isinstance(error, ProposalDiskHung):
         return DiskHung
+    if isinstance(error, ProposalRejectedByStorage):
+        return WriteRejected
     return LogFull if isinstance(error, ProposalDiskFull) else LogBusy
 
 

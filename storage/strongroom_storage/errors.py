@@ -49,7 +49,7 @@ class NotActive(StorageError):
 
 
 class LogBusy(StorageError):
-    """Too many writes are queued for the log. Nothing was written, and the caller may retry later."""
+    """The log accepts no write now, and the message tells the caller why. Nothing was written; a retry may succeed."""
 
 
 class LogFull(LogBusy):
@@ -58,6 +58,10 @@ class LogFull(LogBusy):
 
 class DiskHung(LogBusy):
     """This node's disk has missed its deadline. Nothing was written, and writes resume when the disk responds."""
+
+
+class WriteRejected(LogBusy):
+    """The storage has rejected a write. Nothing was written. The message is the storage's, and is not for callers."""
 
 
 class LogFailed(StorageError):

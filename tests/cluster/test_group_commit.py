@@ -13,13 +13,14 @@ from strongroom_cluster.errors import (
     ProposalDiskHung,
     ProposalOutcomeUnknown,
     ProposalRejected,
+    ProposalRejectedByStorage,
     ProposalTimedOut,
 )
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT, InFlightLimit
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_storage.errors import CommitUnknown, DiskHung, LogBusy, LogFailed, LogFull, NotActive
+from strongroom_storage.errors import CommitUnknown, DiskHung, LogBusy, LogFailed, LogFull, NotActive, WriteRejected
 from strongroom_storage.write_future import WriteFuture
 
 
@@ -437,3 +438,10 @@ async def test_no_write_is_admitted_after_an_interruption_until_the_commands_in_
         await run_pending_callbacks()
     assert writes[1].result() == 7
     commit.admit()
+
+
+async def test_write_that_the_storage_rejects_is_told_apart_from_a_full_queue() -> None:
+    log, _, (write,) = await pipeline_writes(1)
+    log.proposals[0][1].set_exception(ProposalRejectedByStorage("permission denied"))
+    await run_pending_callbacks()
+    assert type(write.error) is WriteRejected

@@ -10,7 +10,7 @@ from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import COMMAND_PREFIX, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.database.sleep import sleep_unless_woken
-from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalRejectedByStorage, ProposalTimedOut
 from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.stats import ObservationRing
 
@@ -122,7 +122,7 @@ class AppendQueue:
             term = await self._append_with_retries(first_index, [proposal.entry for proposal in batch])
         except DatabaseRejected as error:
             queued, self._queued = self._queued, []  # they may depend on the rejected ones
-            error_type = ProposalDiskFull if error.incident is Incident.DISK_FULL else ProposalRejected
+            error_type = ProposalDiskFull if error.incident is Incident.DISK_FULL else ProposalRejectedByStorage
             _fail_proposals(batch + queued, error_type(str(error)))
         except ProposalTimedOut as error:
             _fail_proposals(batch, error)

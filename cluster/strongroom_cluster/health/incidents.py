@@ -12,6 +12,8 @@ class Incident(StrEnum):
     READ_ONLY = "the database's primary is read-only, as when its disk is nearly full"
     LOGIN_REJECTED = "the database rejects the login"
     STATEMENT_REJECTED = "the database rejects a statement"
+    APPEND_REJECTED = "the database rejects the active node's writes"
+    RENEWAL_REJECTED = "the database rejects the renewal of the active node's lease"
     DISK_FULL = "the database has no space left"
     BLOCKED = "the database does not complete statements, as when its synchronous standby is down"
     DIVERGED = "the database lacks entries that a node has applied"
@@ -43,9 +45,10 @@ class IncidentLog:
         """Record that an incident has happened now."""
         self._latest[incident] = detail, time.monotonic() + _LIFETIME_SECONDS.get(incident, _DEFAULT_LIFETIME_SECONDS)
 
-    def clear(self, incident: Incident) -> None:
-        """Record that an incident is over."""
-        self._latest.pop(incident, None)
+    def clear(self, *incidents: Incident) -> None:
+        """Record that incidents are over."""
+        for incident in incidents:
+            self._latest.pop(incident, None)
 
     def list_current(self) -> dict[Incident, str]:
         """Return the current incidents with their details."""

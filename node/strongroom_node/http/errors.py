@@ -36,7 +36,7 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
     storage.NotActive: (503, "node is not active"),
     storage.LogFull: (503, "no space left on the cluster's disks for writes; nothing was written"),
     storage.DiskHung: (503, "this node's disk is not responding; nothing was written"),
-    storage.LogBusy: (503, "too many writes are queued; nothing was written"),
+    storage.WriteRejected: (503, "the storage rejects writes; nothing was written"),
     storage.LogFailed: (503, "this node can no longer write; nothing was written"),
     storage.WriteFenced: (503, "this site is installing a snapshot from its primary; nothing was written"),
     storage.CommitUnknown: (503, "the result of this write is unknown"),
@@ -146,6 +146,8 @@ def map_error_to_status(error: BaseException) -> tuple[int, tuple[str, ...]] | N
         return _lookup_by_class(_REQUEST_STATUS, error, 500), error.messages
     if isinstance(error, storage.InputRefused):
         return 400, (str(error),)
+    if type(error) is storage.LogBusy:
+        return 503, (f"{error}; nothing was written",)
     if isinstance(error, storage.StorageError):
         status, message = _lookup_by_class(_STORAGE_RESPONSES, error, (0, ""))
         if isinstance(error, storage.LogFull) and str(error):

@@ -42,7 +42,7 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
             "node": self.node,
             "mount": self.mount,
             "subject": self.subject,
-            "since": f"{datetime.fromtimestamp(self.since, UTC):%Y-%m-%dT%H:%M:%SZ}" if self.since else None,
+            "since": format_time(self.since) if self.since else None,
             "summary": self.summary,
             "remedy": self.remedy,
             "runbook": f"deploy/runbooks/{self.alert}.md" if self.alert else None,
@@ -102,16 +102,16 @@ class ProblemType:
 
         A tenant cannot make the cluster critical.
         """
-        fields = {name: _clean_text(str(value)) for name, value in (values | {"subject": subject}).items()}
+        fields = {name: clean_text(str(value)) for name, value in (values | {"subject": subject}).items()}
         summary = self.summary.format_map(fields)
         return Problem(
             code=self.code,
             severity="warning" if is_tenant and self.severity == "critical" else self.severity,
-            summary=f"{summary}: {_clean_text(detail)}" if detail else summary,
+            summary=f"{summary}: {clean_text(detail)}" if detail else summary,
             remedy=self.remedy,
             alert=self.alert.name if self.alert else "",
-            node=_clean_text(node),
-            mount=_clean_text(mount),
+            node=clean_text(node),
+            mount=clean_text(mount),
             subject=fields["subject"],
             since=max(since, 0.0),
             is_tenant=is_tenant,
@@ -119,13 +119,19 @@ class ProblemType:
         )
 
 
-def _clean_text(text: str) -> str:
+def clean_text(text: str) -> str:
+    """Limit a name or an error that a summary quotes, and make it printable."""
     return make_printable(text[:VALUE_CHARACTERS_MAX])
 
 
 def make_printable(text: str) -> str:
     """Replace the characters that could control a terminal or forge a line."""
     return text if text.isprintable() else "".join(each if each.isprintable() else " " for each in text)
+
+
+def format_time(unix_seconds: float) -> str:
+    """Format a time in UTC, to the second."""
+    return f"{datetime.fromtimestamp(unix_seconds, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def format_period(seconds: float) -> str:

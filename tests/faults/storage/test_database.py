@@ -12,6 +12,7 @@ from support.harness.clusters.database_cluster import TABLE, DatabaseCluster, fo
 from support.harness.polling import wait_for
 from support.servers import released
 from support.servers.databases.administration import create_account
+from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, ServerDidNotStart, clean_environment
 
 pytestmark = pytest.mark.slow
@@ -185,6 +186,20 @@ def test_health_names_a_full_database_and_a_rejected_login(tmp_path, account):
         account.cut_sessions()
         wait_for_problem(cluster, standby, "no_active_node", "rejects the login")
         assert account.name.encode() not in standby.request("GET", "sys/problems/public").raw
+
+
+def test_health_names_a_missing_privilege_and_blames_no_standby(tmp_path):
+    with running_postgres() as server:
+        account = create_account(server)
+        with running_database_cluster(tmp_path, account.url) as cluster:
+            leader = cluster.leader()
+            account.run_script(b"REVOKE INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public FROM CURRENT_USER")
+            assert "the storage rejects writes" in leader.request("PUT", SECRET, {"k": "v"}, cluster.token).errors
+            for standby in cluster:
+                if standby is not leader:
+                    wait_for_problem(cluster, standby, "no_active_node", "rejects a statement")
+            codes = wait_for_problem(cluster, leader, "storage_unwritable", "permission denied for table")
+            assert (codes[0], "node_unreachable" in codes) == ("storage_unwritable", False)
 
 
 def test_replaced_and_removed_nodes_leave_the_members_but_a_stopped_one_stays(tmp_path, account):

@@ -27,7 +27,8 @@ SECRET = "hvs.supersecret"
         (storage.KeyTooLong("the path is longer than 500 bytes"), 400, ["the path is longer than 500 bytes"]),
         (storage.BarrierSealed(), 503, ["Vault is sealed"]),
         (storage.NotActive(), 503, ["node is not active"]),
-        (storage.LogBusy(), 503, ["too many writes are queued; nothing was written"]),
+        (storage.LogBusy("writes are paused"), 503, ["writes are paused; nothing was written"]),
+        (storage.WriteRejected(SECRET), 503, ["the storage rejects writes; nothing was written"]),
         (storage.LogFull(), 503, ["no space left on the cluster's disks for writes; nothing was written"]),
         (
             storage.LogFull("40 MiB must be free"),

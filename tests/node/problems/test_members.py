@@ -1,6 +1,7 @@
 """What the active node reports of a member that is silent, sealed or keeps being killed. Its API is a fake."""
 
 import asyncio
+import re
 import socket
 import time
 from dataclasses import replace
@@ -12,6 +13,7 @@ from support.fakes.vault import TLSServer, running_fake
 from support.harness.raft_node import running_raft_node
 from support.servers.server import free_port
 
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.tls.dial import DIAL_TIMEOUT
 from strongroom_node.ha.join.client import RESPONSE_BYTES_MAX, JoinUnavailable
 from strongroom_node.ha.join.targets import JoinTarget
@@ -72,7 +74,10 @@ class Peer:
             | {
                 "node_id": member.node_id,
                 "node_records": SimpleNamespace(
-                    all=lambda: {"two": self.record}, find=lambda _id: self.record, measure_echo_age=lambda _id: None
+                    all=lambda: {"two": self.record},
+                    find=lambda _id: self.record,
+                    measure_echo_age=lambda _id: None,
+                    departures=member.node_records.departures,
                 ),
             }
         )
@@ -167,6 +172,9 @@ async def test_request_for_the_seal_status_times_out(monkeypatch):
         ({"type": "shamir"}, "it waits for its unseal keys", "Unseal it with"),
         ({"type": "shamir", "initialized": False}, "it is not initialized", commands.SHOW_SERVICE),
         ({"type": "shamir", "migration": True}, "a seal migration is pending", "Continue the migration"),
+        ({"seal_reason": "on request"}, "The node is sealed: on request", "It does not unseal itself"),
+        ({"seal_reason": "on request", "type": "shamir"}, "The node is sealed: on request", "Unseal it with"),
+        ({"seal_reason": 1}, "The node is sealed", commands.SHOW_SERVICE),
         ({}, "The node is sealed", commands.SHOW_SERVICE),
         ({"seal_unavailable": {"reason": 1}}, "The node is sealed", commands.SHOW_SERVICE),
     ],
@@ -208,3 +216,26 @@ async def test_mtu_is_suggested_only_after_two_probes_and_not_for_a_killed_node(
         entries = [await peer.read_entry(), await peer.read_entry()]
     assert ["MTU" in entry.summary + entry.remedy for entry in entries] == [False, not kill_count]
     assert {"restarted once" in entry.summary for entry in entries} == {bool(kill_count)}
+
+
+@pytest.mark.parametrize("incident", [Incident.APPEND_REJECTED, Incident.RENEWAL_REJECTED, Incident.DISK_FULL])
+async def test_silent_member_with_open_ports_is_not_listed_while_writes_fail(peer, api, monkeypatch, incident):
+    api.add_response("GET", PATH, SEALED | {"sealed": False})
+    async with await asyncio.start_server(lambda _reader, writer: writer.close(), "127.0.0.1", 0) as cluster_port:
+        peer.cluster_address = f"127.0.0.1:{cluster_port.sockets[0].getsockname()[1]}"
+        assert "sends no echo" in (await peer.read_entry()).summary
+    monkeypatch.setattr(peer.member.coordination, "list_incidents", lambda: {incident: "permission denied"})
+    assert list(peer.checks.check()) == []
+    assert "its cluster port refuses connections" in (await peer.read_entry()).summary
+
+
+@pytest.mark.parametrize(
+    ("departed", "healthy_count", "named"),
+    [(["old", "new", "two"], 2, "new"), (["two"], 2, ""), (["new"], 1, "")],
+)
+async def test_latest_removal_is_named_if_the_remaining_voters_are_healthy(peer, departed, healthy_count, named):
+    for node_id in departed:
+        await peer.member.node_records.departures.record([node_id])
+    entry = peer.checks._report_no_tolerance(healthy_count, 2)
+    assert re.findall(r'The node "(\w+)" was removed at \d{4}-\S+Z$', entry.summary) == ([named] if named else [])
+    assert (entry.remedy == nodes.REJOIN_REMEDY) == bool(named)

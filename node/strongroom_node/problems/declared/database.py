@@ -11,6 +11,12 @@ OUTAGE_REMEDY: Final = (
 )
 """Replaces the remedy of `no_active_node` while the node's statements fail."""
 
+REJECTED_WRITES_REMEDY: Final = (
+    "Correct this error in the database, for example by granting the storage account its privileges again. Writes then"
+    f" resume; do not restart or remove a node. {commands.READ_WARNINGS} on its host shows when the errors began."
+)
+"""Replaces the remedy of `storage_unwritable` for a database."""
+
 DATABASE_DIVERGED: Final = ProblemType(
     "database_diverged",
     "critical",

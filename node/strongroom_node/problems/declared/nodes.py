@@ -72,7 +72,7 @@ STORAGE_UNWRITABLE: Final = ProblemType(
     "The storage directory {subject} is not writable",
     "The node exits when it needs a new file, and cannot start again. Restore the directory's mode, and its owner"
     ' with "chown -R strongroom: DIRECTORY" as root, or remount its file system.',
-    Alert("StrongroomStorageUnwritable", "{{ $labels.instance }} cannot create files in {{ $labels.subject }}"),
+    Alert("StrongroomStorageUnwritable", "{{ $labels.instance }} cannot write to {{ $labels.subject }}"),
     blocks_restart=True,
 )
 
@@ -152,7 +152,8 @@ NODE_SEALED: Final = ProblemType(
     "node_sealed",
     "warning",
     "The node is sealed",
-    f"{commands.SHOW_SERVICE} on its host shows why. With a Shamir seal, unseal it with {commands.UNSEAL}.",
+    f"{commands.SHOW_SERVICE} on its host shows why. With a Shamir seal, unseal it with {commands.UNSEAL}. With"
+    f" auto-unseal, run {commands.RESTART}.",
     Alert(
         "StrongroomNodeSealed",
         "{{ $labels.instance }} is sealed",
@@ -303,6 +304,12 @@ NO_FAILURE_TOLERANCE: Final = ProblemType(
         "storage_unwritable",
     ),
 )
+
+REJOIN_REMEDY: Final = (
+    f"Stop no other node. If the removal was a mistake, run {commands.STOP} on that node's host, empty its storage"
+    f" directory, and run {commands.START}, so that it joins again. Otherwise add nodes until three are voters."
+)
+"""Replaces the remedy of `no_failure_tolerance` after a removal."""
 
 NODES_DISCONNECTED: Final = ProblemType(
     "nodes_disconnected",

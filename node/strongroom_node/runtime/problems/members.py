@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from strongroom_cluster.health.conditions import Condition
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.tls.dial import DIAL_TIMEOUT, dial_peer
 from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
 from strongroom_node.ha.join.client import JoinUnavailable
@@ -22,9 +23,10 @@ from strongroom_node.problems.declared import database, nodes
 from strongroom_node.problems.declared.security import AUDIT_DEVICE_FAILING
 from strongroom_node.problems.listing import decode_problems
 from strongroom_node.problems.monitor import CHECK_INTERVAL_SECONDS, SAMPLE_TIMEOUT_SECONDS
-from strongroom_node.problems.problem import Problem
+from strongroom_node.problems.problem import Problem, format_time
 from strongroom_node.runtime.cluster.member import ClusterMember
-from strongroom_node.runtime.problems.node import report_conditions, report_restarts
+from strongroom_node.runtime.core import Core
+from strongroom_node.runtime.problems.node import find_write_rejection, report_conditions, report_restarts
 from strongroom_node.runtime.problems.seal_status import explain_closed_port, explain_seal, fetch_seal_status
 from strongroom_node.runtime.problems.silence import add_restarts, explain_silence
 from strongroom_storage.errors import StorageError
@@ -58,6 +60,12 @@ def _find_statuses(member: ClusterMember) -> dict[str, NodeStatus | None]:
         for node_id in member.coordination.list_addresses()
         if node_id != member.node_id
     }
+
+
+def find_standby_statuses(core: Core) -> dict[str, NodeStatus]:
+    """Return the status of each standby that has recently sent one."""
+    statuses = _find_statuses(core.cluster) if isinstance(core.cluster, ClusterMember) else {}
+    return {node_id: status for node_id, status in statuses.items() if status is not None}
 
 
 def list_standby_problems(member: ClusterMember, active_since: float) -> list[Problem]:
@@ -175,7 +183,13 @@ class MemberChecks:
         voters = member.coordination.list_voters()
         responsive = member.coordination.list_responsive_voters()
         reporting = {node_id for node_id, status in statuses.items() if status is not None}
+        # The leader's lease then expires, so healthy standbys know no node to send their echoes to.
+        are_writes_failing = (
+            bool(find_write_rejection(member)) or Incident.DISK_FULL in member.coordination.list_incidents()
+        )
         for node_id, status in statuses.items():
+            if status is None and are_writes_failing and not self._is_down(node_id):
+                continue
             if Condition.SLOW in member.statuses.find_peer_conditions(node_id):  # its echoes may be late
                 slow = nodes.NODE_SLOW.report(member.participant.describe_slowness(node_id), node=node_id)
                 yield slow if status else add_restarts(slow, member.participant.find_peer_restarts(node_id))
@@ -188,15 +202,34 @@ class MemberChecks:
             if node_id in voters and status.connected_voters is not None:
                 for other in sorted(reporting.intersection(voters) - {node_id, *status.connected_voters}):
                     yield nodes.NODES_DISCONNECTED.report(node=node_id, subject=other)
-        for node_id, status in (statuses | {member.node_id: member.statuses.read_status()}).items():
-            state = member.replica_checks.describe_node(node_id)["replica_state"]
+        yield from self._check_replicas(statuses | {member.node_id: member.statuses.read_status()})
+        healthy = member.health.list_healthy_nodes(responsive)
+        if statuses and not are_writes_failing and compute_failure_tolerance(healthy, member.coordination.quorum) <= 0:
+            yield self._report_no_tolerance(len(find_connected_group(healthy)), len(voters))
+
+    def _check_replicas(self, statuses: dict[str, NodeStatus | None]) -> Iterator[Problem]:
+        for node_id, status in statuses.items():
+            state = self._member.replica_checks.describe_node(node_id)["replica_state"]
             if state in {"corrupt", "disputed"} and not (status and Condition.QUARANTINED in status.get_conditions()):
                 yield nodes.STORE_CORRUPT.report("it differs from that of another node", node=node_id)
-        healthy = member.health.list_healthy_nodes(responsive)
-        if statuses and compute_failure_tolerance(healthy, member.coordination.quorum) <= 0:
-            yield nodes.NO_FAILURE_TOLERANCE.report(
-                f"{len(find_connected_group(healthy))} of {len(voters)} voters healthy and connected"
-            )
+
+    def _is_down(self, node_id: str) -> bool:
+        """Return whether a member's ports show that it is stopped, sealed or unreachable."""
+        probe = self._probes.get(node_id, _ProbeResult())
+        return not {probe.api_state, probe.cluster_state} <= {_OPEN, ""}
+
+    def _report_no_tolerance(self, healthy_count: int, voter_count: int) -> Problem:
+        """Name the latest removal if the remaining voters are healthy, and so too few."""
+        detail = f"{healthy_count} of {voter_count} voters healthy and connected"
+        addresses = self._member.coordination.list_addresses()
+        departures = self._member.node_records.departures.all()
+        removed = max(
+            (node_id for node_id in departures if node_id not in addresses), key=departures.__getitem__, default=""
+        )
+        if not removed or healthy_count < voter_count:
+            return nodes.NO_FAILURE_TOLERANCE.report(detail)
+        detail += f'. The node "{removed}" was removed at {format_time(departures[removed])}'
+        return replace(nodes.NO_FAILURE_TOLERANCE.report(detail), remedy=nodes.REJOIN_REMEDY)
 
     def _explain_silence(self, node_id: str) -> Problem:
         if node_id in self._on_other_server:

@@ -13,7 +13,7 @@ from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.ha.peers.last_words import RecentRestarts
 from strongroom_node.problems.declared import database, nodes, security
 from strongroom_node.problems.listing import order_problems
-from strongroom_node.problems.problem import Problem, format_period
+from strongroom_node.problems.problem import Problem, clean_text, format_period
 from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.runtime.cluster.file import FileBackend
 from strongroom_node.runtime.cluster.member import ClusterMember
@@ -113,9 +113,23 @@ def _locate_missing_writes(core: Core) -> str:
 def check_database(member: ClusterMember) -> Iterator[Problem]:
     """Report what a database storage has recently rejected or lost, and a server that this node will not use."""
     yield from _report_wrong_server(member)
+    if error := find_write_rejection(member):
+        yield _report_rejected_writes(error)
     for incident, detail in member.coordination.list_incidents().items():
         if incident in _TYPES_BY_INCIDENT:
             yield _TYPES_BY_INCIDENT[incident].report(detail)
+
+
+def find_write_rejection(member: ClusterMember) -> str:
+    """Return the error with which the database rejects the writes of this active node, or ""."""
+    incidents = member.coordination.list_incidents()
+    return incidents.get(Incident.APPEND_REJECTED) or incidents.get(Incident.RENEWAL_REJECTED, "")
+
+
+def _report_rejected_writes(error: str) -> Problem:
+    summary = ": ".join(filter(None, ("Writes fail, because the database rejects them", clean_text(error))))
+    problem = nodes.STORAGE_UNWRITABLE.report(subject="the database")
+    return replace(problem, summary=summary, remedy=database.REJECTED_WRITES_REMEDY)
 
 
 def _report_wrong_server(member: ClusterMember) -> list[Problem]:
@@ -246,6 +260,8 @@ def _list_public_problems(core: Core) -> list[Problem]:
         return order_problems(problems)
     if (wrong_server := _report_wrong_server(core.cluster)) or Condition.DATABASE_DIVERGED in conditions:
         return order_problems([*wrong_server, *problems])
+    if find_write_rejection(core.cluster):
+        problems.append(_report_rejected_writes(""))
     status = core.build_leader_status()
     voters = status.get("raft_voters", 0)
     reachable = status.get("raft_reachable_voters", 0)
