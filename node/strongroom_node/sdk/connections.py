@@ -33,9 +33,15 @@ Revocations and tasks need no `require_reachable`: they have their own retry sch
 
 lists the systems that a mount is configured for, so that they are reported before their first call. A node discards
 this health state when it stops being active. `retry_revocations` lets the next request try the system immediately.
+
+A login needs no token, and its input may be what makes a system fail, stall or throttle. So an auth method does not
+track its logins' calls, but declares `EngineType.create_probe`. After a login has failed on any node with
+SystemUnreachable, UpstreamFailed or LoginSystemFailed, or was canceled, the active node tracks a call of that `Probe`.
 """
 
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
+from contextvars import ContextVar
 from typing import Final, Protocol
 
 OPERATION_CREATE: Final = "make"
@@ -43,6 +49,14 @@ OPERATION_CREATE: Final = "make"
 
 OPERATION_REVOKE: Final = "remove"
 """The `operation` metrics label of the calls that an engine sends to revoke a credential or delete an account."""
+
+
+type Probe = Callable[[], Awaitable[object]]
+"""Calls an auth method's external system without any caller's input. Raises SystemUnreachable or SystemRejected."""
+
+
+IS_PROBING: Final = ContextVar("is_probing", default=False)
+"""Whether the current task runs a `Probe`. Its requests have their own limit, which logins cannot exhaust."""
 
 
 class HealthTracker(Protocol):

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from strongroom_node.sdk.connections import Probe
 from strongroom_node.sdk.login import LoginPreview
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.token_limits import require_enforceable_uses
@@ -125,6 +126,8 @@ class EngineType:
     """
     list_external_systems: Callable[[Any], Iterable[str]] | None = None
     """Returns the names of the external systems that a mount is configured for; see `sdk/connections.py`."""
+    create_probe: Callable[[Any], Probe | None] | None = None
+    """Returns the probe of an auth mount's external system, or None if it has none; see `sdk/connections.py`."""
     built_in_mount_only: bool = False
     """Whether this is a singleton, such as `sys/`, that operators cannot mount."""
     help: str = ""

@@ -43,6 +43,10 @@ class BadRequestAs500(BadRequest):
     """
 
 
+class LoginSystemFailed(BadRequest):
+    """An auth method's external system is unreachable or rejects its settings, for which Vault responds with 400."""
+
+
 class DecisionPending(BadRequest):
     """A person has yet to confirm or approve. The caller polls until then, so this counts as no failure."""
 

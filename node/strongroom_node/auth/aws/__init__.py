@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
 from strongroom_node.auth.aws.engine import ROLES, AWSAuthEngine
+from strongroom_node.auth.aws.probe import create_probe
 from strongroom_node.auth.aws.restore import RESTORE_RULES
 from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.engine import EngineType
@@ -21,6 +22,7 @@ ENGINE = EngineType(
         *login.PATHS,
     ),
     is_auth=True,
+    create_probe=create_probe,
     login_path="login",
     renew_login=login.renew,
     tasks=(root_rotation.TASK,),

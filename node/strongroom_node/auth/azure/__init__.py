@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.azure import config, login, roles
 from strongroom_node.auth.azure.engine import CONFIG, ROLES, AzureAuthEngine
+from strongroom_node.auth.azure.probe import create_probe
 from strongroom_node.sdk.cloud.azure import rotation as azure_rotation
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.restore.rules import RestoreRules
@@ -15,6 +16,7 @@ ENGINE = EngineType(
     tasks=azure_rotation.TASKS,
     tear_down=root_rotation.tear_down,
     is_auth=True,
+    create_probe=create_probe,
     login_path="login",
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,

@@ -31,6 +31,7 @@ class TenantVerifier:
 
     def __init__(self, tenant_url: str, now: Callable[[], float]) -> None:
         self.tenant_url = tenant_url
+        self.discovery_url = f"{tenant_url}/.well-known/openid-configuration"
         self._now = now
         self._issuer = ""
         self._keys = KeySet(self._fetch_keys, now)
@@ -52,8 +53,7 @@ class TenantVerifier:
 
     async def _fetch_keys(self) -> tuple[Key, ...]:
         try:
-            url = f"{self.tenant_url}/.well-known/openid-configuration"
-            document = await self._rest.call("GET", url, operation="discover the tenant")
+            document = await self._rest.call("GET", self.discovery_url, operation="discover the tenant")
             issuer, keys_url = require_text(document, "issuer"), require_text(document, "jwks_uri")
             if not keys_url.startswith("https://"):
                 raise WebRequestFailed("the tenant's jwks_uri is not an HTTPS URL")

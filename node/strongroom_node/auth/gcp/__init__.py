@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.gcp import config, login, roles
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
+from strongroom_node.auth.gcp.probe import create_probe
 from strongroom_node.auth.gcp.records import ROLES
 from strongroom_node.auth.gcp.restore import RESTORE_RULES
 from strongroom_node.sdk.cloud.gcp import mount as gcp_mount
@@ -16,6 +17,7 @@ ENGINE = EngineType(
     tasks=gcp_mount.TASKS,
     tear_down=root_rotation.tear_down,
     is_auth=True,
+    create_probe=create_probe,
     login_path="login",
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,

@@ -34,9 +34,14 @@ class GCPAuthEngine(GCPMount, GroupSourceByRole):
         return f"{self.get_config().get_endpoint('iam')}/v1"
 
     @property
+    def google_keys_url(self) -> str:
+        """Return the URL of the keys with which Google signs identity tokens."""
+        return f"{self.get_config().get_endpoint('api')}/oauth2/v1/certs"
+
+    @property
     def google_keys(self) -> KeySet:
         """Return the cache of the keys with which Google signs identity tokens."""
-        url = f"{self.get_config().get_endpoint('api')}/oauth2/v1/certs"
+        url = self.google_keys_url
         if self._google_keys is None or self._google_keys[0] != url:
             self._google_keys = url, ProviderCache(partial(self._fetch_google_keys, url), self.system.now)
         return self._google_keys[1]

@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.github import config, login, maps
 from strongroom_node.auth.github.engine import CONFIG, TEAMS, USERS, GitHubEngine
+from strongroom_node.auth.github.probe import create_probe
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.restore.rules import RestoreRules
 
@@ -11,6 +12,7 @@ ENGINE = EngineType(
     create=GitHubEngine,
     paths=(*config.PATHS, *maps.PATHS, *login.PATHS),
     is_auth=True,
+    create_probe=create_probe,
     login_path="login",
     is_case_insensitive=True,
     renew_login=login.renew,

@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.jwt import config, login, oidc, pages, roles
 from strongroom_node.auth.jwt.engine import JWTEngine
+from strongroom_node.auth.jwt.probe import create_probe
 from strongroom_node.auth.jwt.record import CONFIG, ROLES
 from strongroom_node.auth.jwt.state import STATE_PREFIX
 from strongroom_node.sdk.engine import EngineType
@@ -14,6 +15,7 @@ ENGINE = EngineType(
     create=JWTEngine,
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS, *oidc.PATHS),
     is_auth=True,
+    create_probe=create_probe,
     login_path="login",
     has_stateless_login=True,
     has_disposable_login_writes=True,  # a catch-up also replaces the key of the OAuth states

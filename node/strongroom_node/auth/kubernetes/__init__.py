@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.kubernetes import config, login, roles
 from strongroom_node.auth.kubernetes.engine import CONFIG, ROLES, KubernetesEngine
+from strongroom_node.auth.kubernetes.probe import create_probe
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.restore.merges import report_former_config
 from strongroom_node.sdk.restore.rules import RestoreRules
@@ -12,6 +13,7 @@ ENGINE = EngineType(
     create=KubernetesEngine,
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS),
     is_auth=True,
+    create_probe=create_probe,
     login_path="login",
     has_stateless_login=True,
     get_login_role=login.resolve_login_role,

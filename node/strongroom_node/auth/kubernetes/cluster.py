@@ -96,6 +96,17 @@ class _Review(msgspec.Struct):
     status: _Status
 
 
+async def request_review(client: KubernetesClient, token: str, audiences: tuple[str, ...]) -> bytes:
+    """Send a TokenReview, and return the body of its response. Raises what `_call` raises."""
+    review_request = {
+        "apiVersion": "authentication.k8s.io/v1",
+        "kind": "TokenReview",
+        "spec": {"token": token, "audiences": audiences},
+    }
+    path, permission = "/apis/authentication.k8s.io/v1/tokenreviews", "`create` on tokenreviews"
+    return await _call(client, "POST", path, permission, msgspec.json.encode(review_request))
+
+
 async def review_token(client: KubernetesClient, token: str, account: ServiceAccount, audience: str) -> None:
     """Verify with a TokenReview that the token is valid and belongs to the account. Raise PermissionDenied if not.
 
@@ -103,13 +114,7 @@ async def review_token(client: KubernetesClient, token: str, account: ServiceAcc
     intended for other services.
     """
     audiences = (audience,) if audience else account.audiences
-    review_request = {
-        "apiVersion": "authentication.k8s.io/v1",
-        "kind": "TokenReview",
-        "spec": {"token": token, "audiences": audiences},
-    }
-    path, permission = "/apis/authentication.k8s.io/v1/tokenreviews", "`create` on tokenreviews"
-    body = await _call(client, "POST", path, permission, msgspec.json.encode(review_request))
+    body = await request_review(client, token, audiences)
     status = _decode_response(body, _Review).status
     expected = _User(f"system:serviceaccount:{account.namespace}:{account.name}", account.uid)
     if not status.authenticated or status.user != expected:

@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.ldap import config, login, mappings, rotation
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine
+from strongroom_node.auth.ldap.probe import create_probe
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.restore.rules import RestoreRules
 
@@ -11,6 +12,7 @@ ENGINE = EngineType(
     create=LDAPEngine,
     paths=(*config.PATHS, *rotation.PATHS, *mappings.PATHS, *login.PATHS),
     is_auth=True,
+    create_probe=create_probe,
     login_path="login/{username}",
     get_login_alias=login.resolve_login_alias,
     renew_login=login.renew,

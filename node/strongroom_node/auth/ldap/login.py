@@ -6,7 +6,13 @@ from typing import Final
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, PolicyMapping
 from strongroom_node.auth.ldap.lookup import BIND_FAILED_MESSAGE, DirectoryUser, authenticate, is_valid_username
 from strongroom_node.sdk.diagnosis.notes import note_failure, suggest_connection_remedy
-from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    CredentialsInvalid,
+    LoginSystemFailed,
+    PermissionDenied,
+    format_multierror,
+)
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.failures import is_transient, translate_transient_error
@@ -132,7 +138,7 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Dir
                 note_failure(f"The directory is unreachable: {error}.", remedy)
             if isinstance(error, DirectoryErrorResult) and is_transient(error):
                 raise translate_transient_error(error, message) from None
-            raise BadRequest(message) from None  # also for a failed connection, as in Vault
+            raise LoginSystemFailed(message) from None  # also for a failed connection, as in Vault
         except FilterInvalid as error:  # a template function, such as `slice`, may split an escape sequence
             raise BadRequest(f"ldap operation failed: userfilter is invalid for this username: {error}") from None
     if directory_user is None:

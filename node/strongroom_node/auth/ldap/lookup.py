@@ -9,7 +9,7 @@ import structlog
 
 from strongroom_node.auth.ldap.engine import Config
 from strongroom_node.sdk.diagnosis.notes import note_claims, note_failure
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, LoginSystemFailed
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Scope, Search
 from strongroom_node.sdk.ldap.failures import is_transient
@@ -185,7 +185,7 @@ async def bind_search_account(
     if rejection is not None:
         _note_bind_failure(rejection, "the search account", "Check its full DN (binddn) and its password (bindpass).")
     _log.error("ldap bind as binddn rejected", code=None if rejection is None else rejection.code)
-    raise BadRequest(BIND_FAILED_MESSAGE)
+    raise LoginSystemFailed(BIND_FAILED_MESSAGE)
 
 
 async def _find_user(connection: Connection, settings: Settings, username: str) -> Entry | None:

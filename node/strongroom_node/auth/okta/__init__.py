@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.okta import config, login, mappings
 from strongroom_node.auth.okta.engine import CONFIG, GROUPS, USERS, OktaEngine
+from strongroom_node.auth.okta.probe import create_probe
 from strongroom_node.sdk.api import EngineType, RestoreRules
 from strongroom_node.sdk.restore.merges import report_former_config
 
@@ -11,6 +12,7 @@ ENGINE = EngineType(
     create=OktaEngine,
     paths=(*config.PATHS, *mappings.PATHS, *login.PATHS),
     is_auth=True,
+    create_probe=create_probe,
     login_path="login/{username}",
     renew_login=login.renew,
     preview_logins=login.preview_logins,

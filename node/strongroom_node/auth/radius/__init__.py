@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.radius import config, login, users
 from strongroom_node.auth.radius.engine import CONFIG, USERS, RADIUSEngine
+from strongroom_node.auth.radius.probe import create_probe
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.restore.merges import report_former_config
 from strongroom_node.sdk.restore.rules import RestoreRules
@@ -12,6 +13,7 @@ ENGINE = EngineType(
     create=RADIUSEngine,
     paths=(*config.PATHS, *users.PATHS, *login.PATHS),
     is_auth=True,
+    create_probe=create_probe,
     login_path="login/{username}",
     renew_login=login.renew,
     preview_logins=login.preview_logins,

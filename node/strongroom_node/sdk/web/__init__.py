@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.common.urls import is_https
 from strongroom_node.sdk.concurrency.loading import import_in_thread
+from strongroom_node.sdk.connections import IS_PROBING
 from strongroom_node.sdk.crypto.certificates import trust_certificates
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebRequestFailed, WebResponse
@@ -45,7 +46,7 @@ The limit is not process-wide, because one tenant could then exhaust it and bloc
 collector or another tenant's cloud API.
 """
 
-_in_flight_by_server: Final[Counter[tuple[str, str]]] = Counter()
+_in_flight_by_server: Final[Counter[tuple[str, bool, str]]] = Counter()
 _system_tls_contexts: Final[dict[tuple[str | None, str | None], ssl.SSLContext]] = {}
 
 
@@ -121,7 +122,7 @@ class WebClient:
         once. `is_idempotent` defaults to the method's meaning. With `is_body_ignored`, a faulty body is no error.
         Raises WebRequestFailed if there is no response, or if it exceeds `timeout_seconds` or `bytes_max`.
         """
-        server = CURRENT_NAMESPACE_ID.get(), url.split("/")[2] if "://" in url else ""
+        server = CURRENT_NAMESPACE_ID.get(), IS_PROBING.get(), url.split("/")[2] if "://" in url else ""
         if _in_flight_by_server[server] >= CONCURRENT_REQUESTS_MAX:
             raise WebRequestFailed("too many requests to this server are in flight")
         _in_flight_by_server[server] += 1
