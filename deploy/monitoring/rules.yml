@@ -51,7 +51,7 @@ groups:
       - alert: StrongroomStorageUnwritable
         expr: vault_problems{code=~"storage_unwritable"} > 0
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} cannot create files in {{ $labels.subject }}", runbook: runbooks/StrongroomStorageUnwritable.md}
+        annotations: {summary: "{{ $labels.instance }} cannot write to {{ $labels.subject }}", runbook: runbooks/StrongroomStorageUnwritable.md}
       - alert: StrongroomStoreCorrupt
         expr: vault_replica_mismatches > 0 or vault_replica_quarantined > 0 or vault_replica_unreadable_records > 0
         for: 2m
@@ -312,7 +312,7 @@ groups:
         expr: vault_connections_up == 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
+        annotations: {summary: "{{ $labels.instance }} cannot reach an external system for logins or credentials", runbook: runbooks/StrongroomConnectionDown.md}
       - alert: StrongroomConnectionDown
         expr: |-
           vault_problems{code=~"connection_down"} > 0

@@ -389,7 +389,7 @@ tests:
         alertname: StrongroomConnectionDown
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", mount: "database/", severity: warning}
-            exp_annotations: {summary: "one:8200 cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
+            exp_annotations: {summary: "one:8200 cannot reach an external system for logins or credentials", runbook: runbooks/StrongroomConnectionDown.md}
   - interval: 1m
     input_series:
       - {series: 'vault_ha_duplicate_node{job="strongroom", instance="one:8200"}', values: '0+30x10'}
@@ -428,7 +428,7 @@ tests:
         alertname: StrongroomStorageUnwritable
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", code: "storage_unwritable", subject: "/data", severity: critical}
-            exp_annotations: {summary: "one:8200 cannot create files in /data", runbook: runbooks/StrongroomStorageUnwritable.md}
+            exp_annotations: {summary: "one:8200 cannot write to /data", runbook: runbooks/StrongroomStorageUnwritable.md}
   - interval: 1m
     input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="node_lagging", node="two", severity="warning"}', values: '1x70'}

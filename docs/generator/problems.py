@@ -47,7 +47,8 @@ the active node fail writes, with `(active)` as their `node`.
 The full list needs `read` on `sys/problems` in the root namespace, as in the [on-call \
 policy](../../deploy/runbooks/README.md#on-call-policy). It reveals the names of mounts, issuers, schedules, \
 callers and rejected records in all namespaces, the nodes' directories, and the errors of \
-external systems. A `deny` on \
+external systems. Notes and a tenant's external systems \
+[need more](../operations/health.md#what-a-token-sees). A `deny` on \
 `sys/ha-status` also denies it.
 
 ### Limits
@@ -59,8 +60,7 @@ With thousands of mounts, a change can therefore take minutes to appear.
 - A stored record that a write would reject is looked for when a node becomes active, and every hour.
 - A forecast, such as that of a filling disk, needs 30 minutes of samples since the node's start.
 - At most 50 problems of one code are listed. The last one says how many were omitted.
-- An external system, such as a database, counts as down if the current active node's latest call to it failed. The \
-external systems of another namespace appear only at its own `sys/connections`.
+- An external system, such as a database, counts as down if the current active node's latest call to it failed.
 - A problem of another namespace's mount is at most a warning, and follows those of the root namespace.
 - Each site has its own list. On a secondary that is further behind than `max_staleness`, use a DR operation token."""
 

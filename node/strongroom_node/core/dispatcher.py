@@ -135,6 +135,8 @@ class RequestDispatcher:
             raw = None if response is None else response.raw
             if raw is not None and raw.status >= 400 and not request.is_forwarded:
                 self._record_failure(request, read_response_error(raw))
+            elif request.deleted_target is not None:  # a 404 with the version's metadata
+                self._record_failure(request, NotFound())
             return response
         finally:
             self._in_flight.pop(request.id, None)

@@ -1,5 +1,6 @@
 """The request pipeline: an ordered list of named steps, none of which calls an earlier one."""
 
+from asyncio import CancelledError
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Protocol
@@ -23,22 +24,25 @@ from strongroom_node.sdk.errors import (
     CredentialsInvalid,
     Internal,
     InvalidToken,
+    LoginSystemFailed,
     NotFound,
     PermissionDenied,
     PolicyDenied,
     RequestError,
     RequestTooLarge,
+    SystemUnreachable,
     TooManyRequests,
     Unavailable,
     UnsupportedOperation,
     UnsupportedPath,
+    UpstreamFailed,
 )
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.internal.help import build_path_help
 from strongroom_node.sdk.internal.misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where
-from strongroom_node.sdk.request import LISTS, Operation, Request
+from strongroom_node.sdk.request import LISTS, DeletedKind, DeletedTarget, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import NON_ASSIGNABLE_POLICIES
@@ -57,6 +61,8 @@ _HELP, _HEAD, _UPDATE, _ACTIVE, _ANY = (
     Where.ANY_NODE,
 )  # looking these up on the enum class costs five times as much
 _NO_MEDIA_TYPES: frozenset[str] = frozenset()
+_OUTAGE_SYMPTOMS = (SystemUnreachable, UpstreamFailed, LoginSystemFailed, CancelledError)
+"""A client that waits for a hung system gives up before the call times out."""
 _RETRYABLE_ERRORS = (TooManyRequests, Unavailable, AuditFailed)
 
 
@@ -139,6 +145,7 @@ class Pipeline:
             await self._record_early_end(request, held.response, None)
             return held.response
         except BaseException as error:  # a canceled request is audited too: it may have had effects
+            self._record_cause(request, route, error)
             await self._record_early_end(request, None, error)
             raise
         finally:
@@ -148,6 +155,15 @@ class Pipeline:
         if components.audit.must_audit_response(request):
             await components.audit.audit_response(request, response, None)
         return response
+
+    def _record_cause(self, request: Request, route: Route | None, error: BaseException) -> None:
+        """Record for `sys/problems` that a failed request has addressed a disabled mount, or may show an outage."""
+        components = self._components
+        if route is None and isinstance(error, NotFound | PermissionDenied):
+            if (entry := components.mounts.trash.find_by_request_path(request.path, components.now())) is not None:
+                request.deleted_target = DeletedTarget(DeletedKind.MOUNT, entry.mount.path, entry.disabled_at)
+        elif route is not None and route.type.create_probe is not None and isinstance(error, _OUTAGE_SYMPTOMS):
+            components.metrics.record_failed_login(components.namespace.path + route.mount.path)
 
     async def _record_early_end(self, request: Request, response: Response | None, error: BaseException | None) -> None:
         """Count and audit a request that has failed or is held."""
@@ -423,6 +439,8 @@ class Pipeline:
         if not route.type.built_in_mount_only:
             filter_response_headers(response, route)
         if response.login is not None:
+            if route.type.create_probe is not None:
+                components.connections.get_system(route.mount, "").record_login()
             await self._run_write(request, partial(self._logins.complete_login, request, route, response))
         if response.secret is not None and not response.secret.lease_id:
             raise Internal("an engine returned a secret without a lease")

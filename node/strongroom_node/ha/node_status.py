@@ -58,6 +58,8 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     instance_id: str | None = None  # random for each start of the server
     balancer: BalancerStatus | None = None
     recurring_errors: bytes | None = None  # not among `problems`, which an older active node shows to every reader
+    tenant_errors: bytes | None = None  # separate, because an older active node would take them for the root's
+    failed_logins: dict[str, float] | None = None  # see `FailedLogins`
 
     def get_conditions(self) -> NodeConditions:
         """Return the node's conditions."""

@@ -90,6 +90,10 @@ class NamespaceTree:
         """Return the number of open namespaces other than root."""
         return len(self._open_runtimes)
 
+    def list_open(self) -> list[NamespaceRuntime]:
+        """Return the root namespace and the other open ones, without marking them as used."""
+        return [self.root, *self._open_runtimes.values()]
+
     def register(self, create_type: Callable[[NamespaceRuntime], EngineType]) -> None:
         """Register an engine type in every namespace, bound to its components. Call this before the first request."""
         self._engine_type_factories.append(create_type)

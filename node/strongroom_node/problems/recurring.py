@@ -2,13 +2,15 @@
 
 import re
 import threading
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from itertools import islice, pairwise
 from typing import Annotated, Final
 
 from msgspec import DecodeError, Meta, Struct, msgpack
+from msgspec.structs import replace
 
 from strongroom_node.problems.problem import VALUE_CHARACTERS_MAX, Problem, ProblemType
 
@@ -29,9 +31,14 @@ BACKOFF_COUNT_MIN: Final = 5
 _BACKOFF_GAPS: Final = 4
 
 ERRORS_MAX: Final = 256
-"""The size of a node's table. Further errors are counted together, so that they evict none and still cause a note."""
+"""The size of a node's table. Further errors are counted together, so that they evict none and still cause a note.
+
+All tenants together have a second table of this size, so that they displace no error of the root namespace.
+"""
+TENANT_ERRORS_MAX: Final = 16
+"""The share of that table for one top-level namespace with its descendants."""
 REPORTED_MAX: Final = 10
-"""How many errors a node reports. That is more than `NOTES_MAX`, because a reader may not see all of them."""
+"""How many errors of each table a node reports: more than `NOTES_MAX`, because a reader may not see them all."""
 NOTES_MAX: Final = 3
 
 RECURRING_ERROR: Final = ProblemType(
@@ -51,21 +58,57 @@ _HIDDEN_ERRORS: Final = ProblemType(
     "Use a token with the on-call policy, which has read on sys/mounts, sys/auth and sys/monitor.",
     None,
 )
+_HIDDEN_TENANT_ERRORS: Final = ProblemType(
+    RECURRING_ERROR.code, "note", "Requests keep failing in the namespace {subject}", _HIDDEN_ERRORS.remedy, None
+)
+DELETION_REMEDIES: Final = frozendict(
+    version=f'{RECURRING_ERROR.remedy} Unless the version is destroyed, "strongroom write MOUNT/undelete/PATH'
+    ' versions=VERSION" (needs create and update on MOUNT/undelete/PATH) restores it.',
+    secret=f'{RECURRING_ERROR.remedy} "strongroom trash restore MOUNT/PATH" (needs read on sys/trash/entries) shows the'
+    " plan to restore it.",
+    mount='If the mount is still needed, "strongroom secrets restore PATH" (needs create, update and sudo on'
+    ' sys/trash/mounts/PATH) or "strongroom auth restore PATH" (needs create, update and sudo on sys/trash/auth/PATH)'
+    f" shows the plan to restore it. {RECURRING_ERROR.remedy}",
+)
+"""By `QuotedError.deleted_kind`."""
+
 _DIGITS: Final = re.compile(r"[0-9]+")
 
 
+type _ErrorKey = tuple[str, str, bool]
+
+
+class Visibility(Enum):
+    """How much of an error a reader may see."""
+
+    NOTHING = auto()
+    NAMESPACE = auto()
+    ALL = auto()
+
+
 class QuotedError(Struct, frozen=True, array_like=True):
-    """The redacted error of a request, or of the log. `mount` is empty unless a mount has handled the request."""
+    """The redacted error of a request, or of the log. `mount` is empty unless the request has addressed one.
+
+    `mount` is relative to the path `namespace`. `deleted_kind` is a `DeletedKind` if the request's target was deleted.
+    """
 
     text: Annotated[str, Meta(max_length=VALUE_CHARACTERS_MAX)]
     mount: str = ""
     is_logged: bool = False
     is_common: bool = False
+    namespace: str = ""
+    deleted_kind: str = ""
 
     @property
-    def key(self) -> tuple[str, str, bool]:
+    def key(self) -> _ErrorKey:
         """Return what identifies the error, which excludes ports, indexes and other numbers."""
-        return self.mount, _DIGITS.sub("", self.text), self.is_logged
+        return self.namespace + self.mount, _DIGITS.sub("", self.text), self.is_logged
+
+    @property
+    def tenant(self) -> str:
+        """Return the path of the top-level namespace, or "" for the root namespace."""
+        name, slash, _ = self.namespace.partition("/")
+        return name + slash
 
 
 class RecurringError(Struct, frozen=True, array_like=True):
@@ -77,6 +120,7 @@ class RecurringError(Struct, frozen=True, array_like=True):
 
 
 _OTHER_ERRORS: Final = QuotedError("too many different errors to quote")
+_OTHER_TENANTS_ERRORS: Final = QuotedError("too many different errors in namespaces to quote")
 _decode_errors: Final = msgpack.Decoder(Annotated[list[RecurringError], Meta(max_length=REPORTED_MAX)]).decode
 
 
@@ -127,7 +171,9 @@ class RecentErrors:
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
-        self._histories: dict[tuple[str, str, bool], _History] = {}
+        self._histories: dict[_ErrorKey, _History] = {}
+        self._sizes: Counter[str] = Counter()
+        """The number of histories by tenant."""
         self._expired_at = 0
         self._lock = threading.RLock()  # a finalizer may log at any time
 
@@ -137,20 +183,30 @@ class RecentErrors:
         key = error.key
         with self._lock:
             self._expire(now)
-            if key not in self._histories and len(self._histories) >= ERRORS_MAX:
-                error = _OTHER_ERRORS
+            if key not in self._histories:
+                error = self._find_overflow(error) or error
                 key = error.key
+                self._sizes[error.tenant] += key not in self._histories
             history = self._histories.get(key) or self._histories.setdefault(key, _History(error, now))
             history.error = error
             history.add(now, count)
 
-    def list_recurring(self) -> list[RecurringError]:
-        """Return the errors that keep recurring, the most frequent first."""
+    def _find_overflow(self, error: QuotedError) -> QuotedError | None:
+        """Return the entry that counts a new error for which there is no room, or None."""
+        if not error.namespace:
+            return _OTHER_ERRORS if self._sizes[""] >= ERRORS_MAX else None
+        if self._sizes[error.tenant] >= TENANT_ERRORS_MAX:
+            return replace(_OTHER_ERRORS, namespace=error.tenant)
+        return _OTHER_TENANTS_ERRORS if len(self._histories) - self._sizes[""] >= ERRORS_MAX else None
+
+    def list_recurring(self, *, of_tenants: bool = False) -> list[RecurringError]:
+        """Return the errors that keep recurring in the root namespace, or in the others, the most frequent first."""
         now = int(self._now())
         with self._lock:
             self._expire(now)
-            errors = [error for history in list(self._histories.values()) if (error := history.summarize(now))]
-        return sorted(errors, key=lambda error: -error.count)[:REPORTED_MAX]
+            histories = [each for each in list(self._histories.values()) if bool(each.error.namespace) is of_tenants]
+            errors = [error for history in histories if (error := history.summarize(now))]
+        return _rank(errors, lambda each: (each.error.tenant, each.count))[:REPORTED_MAX]
 
     def _expire(self, now: int) -> None:
         """Delete the errors that have ended in earlier minutes, and those from before the clock was set back."""
@@ -158,6 +214,19 @@ class RecentErrors:
             self._expired_at = now
             histories = list(self._histories.items())
             self._histories = {key: each for key, each in histories if each.is_current(now)}
+            self._sizes = Counter(each.error.tenant for each in list(self._histories.values()))
+
+
+def _rank[T](items: Iterable[T], get_tenant_and_count: Callable[[T], tuple[str, int]]) -> list[T]:
+    """Sort by descending count, but put each tenant's first item before any tenant's second one."""
+    turns: Counter[str] = Counter()
+
+    def take_turn(item: T) -> int:
+        tenant = get_tenant_and_count(item)[0]
+        turns[tenant] += 1
+        return turns[tenant]
+
+    return sorted(sorted(items, key=lambda item: -get_tenant_and_count(item)[1]), key=take_turn)
 
 
 def encode_errors(errors: list[RecurringError]) -> bytes | None:
@@ -175,28 +244,42 @@ def decode_errors(packed: bytes | None) -> list[RecurringError]:
 
 
 def build_notes(
-    errors_by_node: Mapping[str, Iterable[RecurringError]], *, may_see: Callable[[QuotedError], bool]
+    errors_by_node: Mapping[str, Iterable[RecurringError]], *, get_visibility: Callable[[QuotedError], Visibility]
 ) -> list[Problem]:
-    """Return notes for the cluster's most frequent errors that a reader may see, and one if there are any others."""
-    groups: defaultdict[tuple[str, str, bool], dict[str, RecurringError]] = defaultdict(dict)
+    """Return notes for the most frequent errors that a reader may see, the root namespace's first, and for the rest."""
+    groups: defaultdict[_ErrorKey, dict[str, RecurringError]] = defaultdict(dict)
+    namespaces: Counter[str] = Counter()
     hidden = []
     for node_id, errors in errors_by_node.items():
         for recurring in errors:
-            if may_see(recurring.error):
-                groups[recurring.error.key][node_id] = recurring
-            else:
-                hidden = [_HIDDEN_ERRORS.report()]
-    ranked = sorted(groups.values(), key=lambda group: -sum(each.count for each in group.values()))
-    return [*map(_build_note, ranked[:NOTES_MAX]), *hidden]
+            match get_visibility(recurring.error):
+                case Visibility.ALL:
+                    groups[recurring.error.key][node_id] = recurring
+                case Visibility.NAMESPACE:
+                    namespaces[recurring.error.namespace] += recurring.count
+                case Visibility.NOTHING:
+                    hidden = [_HIDDEN_ERRORS.report()]
+    ranked = [_build_note(group) for group in _rank(groups.values(), _sum_group)]
+    return [
+        *[note for note in ranked if not note.is_tenant][:NOTES_MAX],
+        *[note for note in ranked if note.is_tenant][:NOTES_MAX],
+        *(_HIDDEN_TENANT_ERRORS.report(mount=path, subject=path) for path, _ in namespaces.most_common(NOTES_MAX)),
+        *hidden,
+    ]
+
+
+def _sum_group(by_node: dict[str, RecurringError]) -> tuple[str, int]:
+    return next(iter(by_node.values())).error.tenant, sum(each.count for each in by_node.values())
 
 
 def _build_note(by_node: dict[str, RecurringError]) -> Problem:
     node_id = max(by_node, key=lambda node_id: by_node[node_id].count)
     error = by_node[node_id].error
     count = sum(each.count for each in by_node.values())
-    return RECURRING_ERROR.report(
+    note = RECURRING_ERROR.report(
         node=node_id,
-        mount=error.mount,
+        mount=error.namespace + error.mount,
+        is_tenant=bool(error.namespace),
         subject=error.key[1],
         since=min(each.since for each in by_node.values()),
         source="Logged" if error.is_logged else "Requests failed",
@@ -204,3 +287,4 @@ def _build_note(by_node: dict[str, RecurringError]) -> Problem:
         nodes=f", on {len(by_node)} nodes" if len(by_node) > 1 else "",
         text=error.text,
     )
+    return replace(note, remedy=DELETION_REMEDIES.get(error.deleted_kind, note.remedy))

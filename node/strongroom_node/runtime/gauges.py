@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_node.core.mounts.connections import STATE_REJECTED, STATE_UNREACHABLE
 from strongroom_node.expiration.key_scan import count_keys, iter_key_pages
 from strongroom_node.lease_index.index import POSTPONED_INDEX, build_external_system_key
 from strongroom_node.runtime.cluster.file import FileBackend
@@ -94,7 +93,7 @@ def _collect_connection_readings(components: Components) -> Iterator[MetricReadi
         if connection.system.state != "unused":
             yield MetricReading(
                 "connections.up",
-                0.0 if connection.system.state in {STATE_UNREACHABLE, STATE_REJECTED} else 1.0,
+                0.0 if connection.system.is_failing else 1.0,
                 _build_connection_labels(connection),
             )
 

@@ -12,6 +12,22 @@ from strongroom_node.sdk.parsing.credential_headers import is_bearer_authorizati
 from strongroom_node.sdk.token import TokenEntry
 
 
+class DeletedKind(StrEnum):
+    """What was deleted. The value is sent to other nodes."""
+
+    VERSION = "version"
+    SECRET = "secret"
+    MOUNT = "mount"
+
+
+class DeletedTarget(NamedTuple):
+    """A deleted object that a request has addressed. A mount has its path, and the Unix time of its deletion."""
+
+    kind: DeletedKind
+    mount_path: str = ""
+    deleted_at: float = 0.0
+
+
 class Operation(StrEnum):
     """The operation requested on a path. LIST and SCAN paths end with a slash."""
 
@@ -185,6 +201,8 @@ class Request(Call):
     """Whether the policy check found `sudo` on the path, for a handler that needs it only for some writes."""
     failure_reason: str = ""
     """Why a login has failed, which its caller is not told; see `note_failure`."""
+    deleted_target: DeletedTarget | None = None
+    """What a failed request has addressed, if that existed and was deleted. Its caller is not told."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

@@ -59,7 +59,7 @@ PATHS = allow_in_namespaces(
         where=Where.ACTIVE,
         response_fields={"connections": AnyValue("The external systems, ordered by mount.")},
         reaches=Reach.CHECKED_BY_HANDLER,
-        help="Show the external systems that engines connect to.",
+        help="Show the external systems that secrets engines and auth methods connect to.",
         description="The state is unused, ok, slow (over a second, or throttled), refused (bad credentials, an "
         "unusable key, or lasting throttling) or away (unreachable).",
     ),

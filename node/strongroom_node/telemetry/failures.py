@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.problems.problem import VALUE_CHARACTERS_MAX
+from strongroom_node.problems.problem import VALUE_CHARACTERS_MAX, format_time
 from strongroom_node.problems.recurring import QuotedError
 from strongroom_node.problems.redaction import redact_message, split_input
 from strongroom_node.sdk.errors import (
@@ -22,8 +22,9 @@ from strongroom_node.sdk.errors import (
     RedirectToActive,
     RequestError,
 )
+from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import DeletedKind, DeletedTarget, Request
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log_format import LogMessage, sanitize_field
 
@@ -34,6 +35,13 @@ INPUT_VALUES_MAX: Final = 1000
 _ERROR_BODY_BYTES_MAX: Final = 4096  # a plugin chooses the body
 _CANCELED: Final = "the request was canceled, because its client or max_request_duration did not allow more time"
 _MULTIERROR_MARKUP: Final = re.compile(r"\A\d+ errors? occurred:\n\t\* ")
+_DELETION_TEXTS: Final = frozendict(
+    {
+        DeletedKind.VERSION: "the requested version of a secret is deleted or destroyed",
+        DeletedKind.SECRET: "the requested secret was deleted, and is in the trash",
+        DeletedKind.MOUNT: "the mount was disabled at {time}, and is in the trash",
+    }
+)
 _CAUSE_FIELDS: Final = ("reason", "error")
 _FIXED_MESSAGE_ERRORS: Final = (CancelledError, CredentialsInvalid, InvalidToken, PolicyDenied)
 """Their texts are constants. Hiding a word of one would reveal that the caller has sent this word."""
@@ -57,18 +65,33 @@ def read_response_error(response: EncodedResponse) -> RequestError:
 
 def describe_failure(request: Request, error: BaseException) -> str:
     """Return the whole error for the log, with the reason that the caller is not told."""
-    return ": ".join(filter(None, _split_failure(request, error)))
+    deletion = "" if request.deleted_target is None else _describe_deletion(request.deleted_target)
+    return ": ".join(filter(None, (*_split_failure(request, error), deletion)))
 
 
 def quote_failed_request(request: Request, error: BaseException) -> QuotedError | None:
-    """Return the error of a request, unless the request is a tenant's, or has only found nothing or no decision yet."""
+    """Return the error of a request, unless it has only found nothing that ever existed, or no decision yet."""
     mount = request.mount
+    namespace = request.resolved_namespace.path
+    mount_path = "" if mount is None else mount.path
+    if (target := request.deleted_target) is not None:
+        return QuotedError(
+            _describe_deletion(target),
+            target.mount_path or mount_path,
+            is_common=target.kind is not DeletedKind.MOUNT,  # people open deleted secrets
+            namespace=namespace,
+            deleted_kind=target.kind.value,
+        )
     is_missing = isinstance(error, NotFound) and mount is not None and not mount.tainted
-    if request.namespace or is_missing or isinstance(error, RedirectToActive | DecisionPending):
+    if is_missing or isinstance(error, RedirectToActive | DecisionPending):
         return None
     is_login = request.declaration is not None and request.declaration.unauthenticated
     is_common = isinstance(error, CancelledError | NotFound) or (isinstance(error, PermissionDenied) and not is_login)
-    return QuotedError(_quote_error(request, error), "" if mount is None else mount.path, is_common=is_common)
+    return QuotedError(_quote_error(request, error), mount_path, is_common=is_common, namespace=namespace)
+
+
+def _describe_deletion(target: DeletedTarget) -> str:
+    return _DELETION_TEXTS[target.kind].format(time=format_time(target.deleted_at))
 
 
 def _split_failure(request: Request, error: BaseException) -> tuple[str, str]:
@@ -109,9 +132,11 @@ def _collect_input(request: Request) -> set[str] | None:
 
 
 def quote_log_message(message: LogMessage) -> QuotedError | None:
-    """Return a logged error, or a warning that has a cause, unless it concerns a tenant."""
+    """Return a logged error, or a warning that has a cause. A tenant's has the namespace's ID in place of its path."""
     fields = message.fields
     causes = [str(sanitize_field(fields[name])) for name in _CAUSE_FIELDS if fields.get(name)]
-    if fields.get("namespace") or not (causes or message.level == "error"):
+    if not (causes or message.level == "error"):
         return None
-    return QuotedError(redact_message(": ".join([message.event, *causes])), is_logged=True)
+    namespace_id = fields.get("namespace") or ROOT_ID
+    namespace = "" if namespace_id == ROOT_ID else f"{namespace_id}/"
+    return QuotedError(redact_message(": ".join([message.event, *causes])), is_logged=True, namespace=namespace)

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Final
 
+from strongroom_node.problems.failed_logins import FailedLogins
 from strongroom_node.problems.recurring import QuotedError, RecentErrors
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -69,6 +70,7 @@ class Metrics:
         self.component_series: list[tuple[str, CallbackCounter | DelegatingSummary]] = []
         """Series that other components maintain, with their declared names."""
         self.recent_errors = RecentErrors(now)
+        self.failed_logins = FailedLogins(now)
         self._requests = Summary()
         self._logins = Summary()
         limit = self.settings.series_max
@@ -122,6 +124,10 @@ class Metrics:
     def record_error(self, error: QuotedError) -> None:
         """Count an error for the notes of `sys/problems`. Unlike `recent_errors`, this works in a worker too."""
         self.recent_errors.record(error)
+
+    def record_failed_login(self, mount_path: str) -> None:
+        """Make the active node probe an auth mount's external system. This works in a worker too."""
+        self.failed_logins.record(mount_path)
 
     def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
         """Record a completed request. `response` is None if it failed."""

@@ -216,6 +216,7 @@ class WorkerHandlers:
         process.load = report.load
         process.connection_count = report.connection_count
         self._record_metrics(report)
+        self._record_failures(report)
         for key in report.unreadable_keys:
             self._core.store.barrier.unreadable.recheck(key)
         self._record_audit_report(process, report.audit)
@@ -238,8 +239,13 @@ class WorkerHandlers:
             metrics.record_response(status, count)
         for name, count in report.quota_violations.items():
             metrics.record_quota_violation(name, count)
+
+    def _record_failures(self, report: WorkerReport) -> None:
+        metrics = self._core.host.metrics
         for error, count in report.errors:
             metrics.recent_errors.record(error, count)
+        for mount_path in report.failed_login_mounts:
+            metrics.record_failed_login(mount_path)
 
     def _record_audit_report(self, process: WorkerProcess, report: WorkerAuditReport) -> None:
         audit_manager = self._core.audit_manager

@@ -161,6 +161,8 @@ class WorkerReport(msgspec.Struct, array_like=True):
     """The number of rejected requests, by quota."""
     errors: list[tuple[QuotedError, int]] = []
     """The errors of failed requests, with their numbers."""
+    failed_login_mounts: list[str] = []
+    """The auth mounts whose external systems may be failing."""
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

@@ -11,7 +11,7 @@ from strongroom_client.errors import ClientError
 from strongroom_node.cli.commands import health
 from strongroom_node.cli.manual_links import find_manual_root
 from strongroom_node.problems.declared import nodes, security
-from strongroom_node.problems.recurring import QuotedError, RecurringError, build_notes
+from strongroom_node.problems.recurring import QuotedError, RecurringError, Visibility, build_notes
 
 PUBLIC = "sys/problems/public"
 DETAILS = "sys/problems"
@@ -64,7 +64,7 @@ def test_note_follows_the_health_status_and_does_not_change_the_exit_code(vault,
 
 def test_recurring_error_replaces_ok_and_does_not_change_the_exit_code(vault, strongroom):
     errors = {"one": [RecurringError(QuotedError("it broke", "db/"), 9, 0)]}
-    notes = [note.describe() for note in build_notes(errors, may_see=lambda _: True)]
+    notes = [note.describe() for note in build_notes(errors, get_visibility=lambda _: Visibility.ALL)]
     respond(vault, PUBLIC)
     vault.add_response("GET", DETAILS, {"data": {"problems": [], "notes": notes}})
     outcome = strongroom("operator", "health")

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import time
+from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
@@ -17,12 +18,14 @@ from support.harness.node import running_node
 from support.harness.polling import wait_for
 from support.servers.server import free_port
 
+from strongroom_node.engines.kv import trash as kv_trash
 from strongroom_node.namespaces.inline_login import PATH_HEADER
 from strongroom_node.problems.recurring import (
     ERRORS_MAX,
     QuotedError,
     RecentErrors,
     RecurringError,
+    Visibility,
     build_notes,
     decode_errors,
     encode_errors,
@@ -84,7 +87,7 @@ TWO_AGENTS = [0, 2, 6, 7, 8, 16, 30, 37, 51, 91, 97, 170, 215, 330, 450, 630, 75
 def test_error_stays_a_note_while_agents_back_off():
     for now in range(16, 750 + 331, 5):
         assert list_recurring([(second, ERROR) for second in TWO_AGENTS if second <= now], now), now
-    (note,) = build_notes({"one": [RecurringError(ERROR, 0, 7)]}, may_see=lambda _: True)
+    (note,) = build_notes({"one": [RecurringError(ERROR, 0, 7)]}, get_visibility=lambda _: Visibility.ALL)
     assert note.summary == "Requests failed at long intervals: it broke"
 
 
@@ -119,10 +122,30 @@ def test_full_table_has_room_again_after_a_minute():
     assert list_recurring([*flood, *((second, ERROR) for second in (60, 66, 72))], 72) == [("it broke", 3)]
 
 
+@pytest.mark.parametrize("tenant_count", [1, ERRORS_MAX])
+def test_flood_of_tenants_displaces_no_error_of_the_root_namespace(tenant_count):
+    flood = [QuotedError("bad", f"{n}/", namespace=f"t{n % tenant_count}/") for n in range(2 * ERRORS_MAX)]
+    events = [(second, error) for second in (0, 6, 12) for error in (*flood, ERROR)]
+    others = [("too many different errors in namespaces to quote", 3 * ERRORS_MAX)] if tenant_count > 1 else []
+    assert list_recurring(events, 12) == [*others, ("it broke", 3)]
+
+
+def test_flood_of_one_tenant_and_its_children_hides_no_other_tenant():
+    clock = SimpleNamespace(now=0)
+    table = RecentErrors(lambda: clock.now)
+    for clock.now in (0, 6, 12):
+        for number in range(ERRORS_MAX):
+            table.record(QuotedError("bad", namespace=f"loud/{number}/"), 2)
+        table.record(QuotedError("bad", namespace="quiet/"))
+    errors = [*table.list_recurring(of_tenants=True), RecurringError(ERROR, 3, 0)]
+    notes = build_notes({"one": errors}, get_visibility=lambda _: Visibility.ALL)
+    assert [note.mount for note in notes] == ["db/", "loud/", "quiet/", "loud/0/"]
+
+
 def test_notes_combine_the_nodes_and_list_the_three_most_frequent():
     others = [RecurringError(QuotedError(text), count, 5) for text, count in (("a", 4), ("b", 6), ("c", 5))]
     errors = {"one": [*others, RecurringError(ERROR, 3, 7)], "two": [RecurringError(ERROR, 4, 9)]}
-    notes = build_notes(errors, may_see=lambda _: True)
+    notes = build_notes(errors, get_visibility=lambda _: Visibility.ALL)
     assert [(note.node, note.mount, note.since, note.summary) for note in notes] == [
         ("two", "db/", 7, "Requests failed 7 times in the last minute, on 2 nodes: it broke"),
         ("one", "", 5, "Requests failed 6 times in the last minute: b"),
@@ -166,7 +189,7 @@ def test_error_of_a_request_is_quoted_without_its_input(error, fields, text):
         ("warn", {"reason": "cannot read secret/pay", "user": "ann"}, "it failed: cannot read ..."),
         ("warn", {"error": ValueError("swordfish")}, "it failed: ValueError"),
         ("warn", {"count": 3}, None),
-        ("error", {"reason": "no", "namespace": "Ab3xY"}, None),
+        ("error", {"reason": "no", "namespace": "root"}, "it failed: no"),
     ],
 )
 def test_logged_error_or_warning_with_a_cause_is_quoted(level, fields, text):
@@ -305,10 +328,81 @@ async def test_polled_secret_and_occasional_denials_are_no_note(node):
     assert await read_notes(node) == []
 
 
-async def test_errors_of_a_tenant_are_no_note(node):
+@pytest.mark.parametrize(
+    ("path", "note"),
+    [
+        ("team/kv/a", ("team/kv/", "permission denied: invalid token")),
+        ("team/sys/mounts", ("team/kv/", "permission denied: invalid token")),
+        ("sys/monitor", ("team/kv/", "permission denied: invalid token")),
+        ("team/other/*", ("team/", "Requests keep failing in the namespace team/")),
+        ("sys/mounts", ("team/", "Requests keep failing in the namespace team/")),
+        ("kv/*", ("", HIDDEN)),
+        ("team2/*", ("", HIDDEN)),
+    ],
+)
+async def test_reader_sees_as_much_of_a_tenants_error_as_its_policy_allows(node, path, note):
     await create_namespaces(node, "team")
-    await keep_failing(node, "update", "team/sys/mounts/a", type="unknown")
-    assert await read_notes(node) == []
+    await node.request("update", "team/sys/mounts/kv", type="kv")
+    rules = "".join(f'path "{each}" {{ capabilities = ["read"] }}\n' for each in ("sys/problems", path))
+    await keep_failing(node, "read", "team/kv/a", "revoked")
+    assert await read_notes(node, await create_token(node, "", rules)) == [note]
+
+
+@pytest.mark.parametrize(("path", "note"), [("sys/monitor", ("team/", "it failed")), ("team/*", ("", HIDDEN))])
+async def test_tenants_logged_error_needs_access_to_the_log(node, path, note):
+    (namespace_id,) = await create_namespaces(node, "team")
+    rules = "".join(f'path "{each}" {{ capabilities = ["read"] }}\n' for each in ("sys/problems", path))
+    message = LogMessage(0, "error", "core", "it failed", {"namespace": namespace_id})
+    for _ in range(3):
+        node.time += 6
+        node.core.host.metrics.record_error(quote_log_message(message))
+    assert await read_notes(node, await create_token(node, "", rules)) == [note]
+
+
+async def test_tenants_error_without_a_mount_is_hidden_too(node):
+    await create_namespaces(node, "team")
+    await keep_failing(node, "read", "team/gone/a")
+    token = await create_token(node, "", 'path "sys/problems" { capabilities = ["read"] }')
+    assert await read_notes(node, token) == [("", HIDDEN)]
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+@pytest.mark.parametrize(
+    ("deleted", "requested", "token", "mount", "text", "command"),
+    [
+        ("sys/mounts/v2", "v2/data/a", "root", "v2/", "the mount was disabled at 20", "secrets restore"),
+        ("sys/auth/a/b", "auth/a/b/login", "", "auth/a/b/", "the mount was disabled at 20", "auth restore"),
+        ("v2/metadata/a", "v2/data/a", "root", "v2/", "the requested secret was deleted", "trash restore"),
+        ("v2/data/a", "v2/data/a", "root", "v2/", "the requested version", "MOUNT/undelete"),
+        ("v2/data/a", "v2/subkeys/a", "root", "v2/", "the requested version", "MOUNT/undelete"),
+        ("sys/mounts/v2", "v22/data/a", "root", "", "no handler for route", "monitor"),
+    ],
+)
+async def test_note_names_what_was_deleted(node, namespace, deleted, requested, token, mount, text, command):
+    await create_namespaces(node, "team")
+    await node.request("update", f"{namespace}sys/auth/a/b", type="approle")
+    await node.request("update", f"{namespace}sys/mounts/v2", type="kv", options={"version": "2"})
+    await node.request("update", f"{namespace}v2/data/a", data={"k": "v"})
+    await node.request("delete", namespace + deleted)
+    for _ in range(10):
+        node.time += 2
+        with suppress(RequestError):
+            await node.request("read", namespace + requested, token)
+    (note,) = (await node.request("read", "sys/problems")).data["notes"]
+    assert (note["mount"], text in note["summary"], command in note["remedy"]) == (namespace + mount, True, True)
+
+
+async def test_only_a_secret_that_is_still_in_the_trash_counts_and_the_index_is_bounded(node, monkeypatch):
+    monkeypatch.setattr(kv_trash, "INDEXED_ENTRIES_MAX", 2)
+    await node.request("update", "sys/mounts/v2", type="kv", options={"version": "2"})
+    engine = node.core.components.router.find("v2/").engine
+    for name in "abc":
+        node.time += 1
+        await node.request("update", f"v2/data/{name}", data={"k": "v"})
+        await node.request("delete", f"v2/metadata/{name}")
+    assert [name for name in "abcd" if kv_trash.is_in_trash(engine, name)] == ["b", "c"]
+    await kv_trash.erase_entries(engine, [key for key, each in kv_trash.iter_trash(engine) if each.path == "b"])
+    assert not kv_trash.is_in_trash(engine, "b")
 
 
 @pytest.mark.parametrize(

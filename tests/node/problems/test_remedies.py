@@ -14,8 +14,8 @@ from strongroom_node.cli.lookup import find_command, load_command
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.problems import commands
-from strongroom_node.problems.declared import TYPES_BY_CODE, backups, database
-from strongroom_node.problems.recurring import RECURRING_ERROR
+from strongroom_node.problems.declared import TYPES_BY_CODE, backups, database, nodes
+from strongroom_node.problems.recurring import DELETION_REMEDIES, RECURRING_ERROR
 from strongroom_node.runtime.problems.seal_status import explain_seal
 
 pytestmark = pytest.mark.pinned_table
@@ -24,6 +24,10 @@ UI_SOURCE = (PROJECT / "node/strongroom_node/ui/pages/problems/monitor.js").read
 REMEDIES = {code: each.remedy for code, each in TYPES_BY_CODE.items()}
 REMEDIES |= {
     RECURRING_ERROR.code: RECURRING_ERROR.remedy,
+    **{f"deleted {kind}": remedy for kind, remedy in DELETION_REMEDIES.items()},
+    "rejected writes": database.REJECTED_WRITES_REMEDY,
+    "removed node": nodes.REJOIN_REMEDY,
+    "sealed on request": explain_seal({"seal_reason": ""}).remedy,
     "database outage": database.OUTAGE_REMEDY,
     "scheduled backup": backups.SCHEDULED_BACKUP_REMEDY,
     "seal migration": explain_seal({"migration": True}).remedy,

@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 from support.samples.ui.problems import HOSTILE_NAME, build_incident, describe_problems
 
 from strongroom_node.problems.declared import nodes, security
-from strongroom_node.problems.recurring import QuotedError, RecurringError, build_notes
+from strongroom_node.problems.recurring import QuotedError, RecurringError, Visibility, build_notes
 
 PROBLEMS = "**/v1/sys/problems"
 QUORUM_LOST = describe_problems(nodes.QUORUM_LOST.report(voters=3, reachable=1, quorum=2))
@@ -72,7 +72,7 @@ def test_note_is_listed_below_the_health_status_and_leaves_the_cluster_healthy(o
 
 def test_recurring_error_is_shown_as_text_in_place_of_healthy(open_tab, api):
     errors = {"one": [RecurringError(QuotedError("it <b>broke</b>", "db/"), 9, 0)]}
-    notes = [note.describe() for note in build_notes(errors, may_see=lambda _: True)]
+    notes = [note.describe() for note in build_notes(errors, get_visibility=lambda _: Visibility.ALL)]
     tab = open_tab()
     serve(tab, PROBLEMS, {"problems": [], "notes": notes})
     tab.log_in(api.token)

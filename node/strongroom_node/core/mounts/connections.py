@@ -59,6 +59,8 @@ class ExternalSystem:
     ) -> None:
         self.state, self.state_changed_at, self.error = "unused", 0.0, ""
         self.requests_waiting = 0
+        self.is_probe_requested = False
+        """Whether a login has succeeded since the probe of an auth method's system has failed."""
         kind = "the HSM or KMS" if mount.type == "system" else mount.type  # `sys/` owns the external keys
         self._display_name = f'{kind} "{name or mount.path}"'
         self._labels = (
@@ -74,6 +76,17 @@ class ExternalSystem:
     def next_probe_time(self) -> float | None:
         """Return the time of the next probe in Unix seconds, or None if all requests are allowed."""
         return self._reachability.probe_at if self._reachability.is_unreachable else None
+
+    @property
+    def is_failing(self) -> bool:
+        """Return whether the system was unreachable, or rejected its latest call."""
+        return self.state in {STATE_UNREACHABLE, STATE_REJECTED}
+
+    def record_login(self) -> None:
+        """Record a successful login. It may have used cached keys, so only a probe ends a failure."""
+        self.is_probe_requested = self.is_failing
+        if self.state == "unused":
+            self._set_state("ok", "")
 
     def require_reachable(self) -> None:
         """Raise SystemUnreachable while the system is unreachable. One caller is let through when a probe is due."""
@@ -225,7 +238,7 @@ class ExternalSystems:
         return [
             ConfiguredExternalSystem(route.mount, name, system)
             for (accessor, path, name), system in list(self._systems.items())
-            if system.state in {STATE_UNREACHABLE, STATE_REJECTED}
+            if system.is_failing
             and (route := router.find(path)) is not None
             and route.mount.accessor == accessor
             and name in _list_system_names(route)
@@ -242,6 +255,8 @@ def _list_system_names(route: Route) -> tuple[str, ...]:
     Return no names if the mount's configuration is unreadable. Requests to the mount report that error.
     """
     try:
+        if route.type.create_probe is not None:
+            return () if route.type.create_probe(route.engine) is None else ("",)
         return () if route.type.list_external_systems is None else tuple(route.type.list_external_systems(route.engine))
     except Exception:  # noqa: BLE001 -- one engine's failure must not hide the other mounts
         return ()

@@ -3,7 +3,10 @@
 An entry at `core/trash/<accessor>` holds the mount. Its data stays in place, where no route can reach it.
 """
 
+import math
 from collections.abc import Callable
+from itertools import accumulate
+from typing import Final
 
 import msgspec
 import structlog
@@ -14,6 +17,11 @@ from strongroom_storage.transaction import DELETE_TREE_KEYS_MAX, Transaction
 from strongroom_storage.view import DecodedRecord, StorageView
 
 TRASH_PREFIX = "core/trash/"
+
+_INDEX_TTL_SECONDS: Final = 2.0
+"""A request without a token can search the trash, so it must not list it each time."""
+_PATH_SEGMENTS_MAX: Final = 8
+"""Bounds that search. Requests below a deeper mount are only reported as having no route."""
 
 _log = structlog.get_logger("core")
 
@@ -37,11 +45,21 @@ class MountTrash:
         self._open_view = open_view
         self._view = open_view(TRASH_PREFIX)
         self._cached: dict[str, DecodedRecord[TrashedMount]] = {}
+        self._by_path: dict[str, TrashedMount] = {}
+        self._indexed_at = -math.inf
 
     def list_entries(self) -> list[TrashedMount]:
         """Return all entries, including expired ones, the most recently disabled first."""
         self._cached = self._view.load_records("", _decode_entry, self._cached)
         return sorted((cached.value for cached in self._cached.values()), key=lambda entry: -entry.disabled_at)
+
+    def find_by_request_path(self, path: str, now: float) -> TrashedMount | None:
+        """Return the latest restorable mount that served a path. The result may be `_INDEX_TTL_SECONDS` old."""
+        if abs(now - self._indexed_at) >= _INDEX_TTL_SECONDS:
+            self._indexed_at = now
+            self._by_path = {each.mount.path: each for each in reversed(self.list_entries()) if each.expires_at > now}
+        prefixes = accumulate(f"{segment}/" for segment in path.split("/", _PATH_SEGMENTS_MAX)[:_PATH_SEGMENTS_MAX])
+        return next((self._by_path[prefix] for prefix in prefixes if prefix in self._by_path), None)
 
     def is_unchanged(self, entry: TrashedMount) -> bool:
         """Return whether an entry is still in the trash, counting a restore whose commit is in flight."""

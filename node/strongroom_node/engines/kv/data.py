@@ -23,12 +23,13 @@ from strongroom_node.engines.kv.events import emit_secret_change
 from strongroom_node.engines.kv.merge_patch import merge_patch
 from strongroom_node.engines.kv.record import Config, SecretMetadata, SecretVersion
 from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
+from strongroom_node.engines.kv.trash import is_in_trash
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, FieldInvalid, Int, Map, Text
 from strongroom_node.sdk.internal.misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX
 from strongroom_node.sdk.path import Exposure, Path
-from strongroom_node.sdk.request import WRITES, Request
+from strongroom_node.sdk.request import WRITES, DeletedKind, DeletedTarget, Request
 from strongroom_node.sdk.response import Response, build_not_found_response
 from strongroom_node.spelling import find_intended_name
 from strongroom_storage.transaction import Transaction
@@ -41,8 +42,11 @@ def resolve_requested_version(engine: KVEngine, request: Request) -> tuple[Secre
 
     Without a positive version number, the latest version is selected.
     """
-    secret = engine.get_secret(require_read_path(request))
+    path = require_read_path(request)
+    secret = engine.get_secret(path)
     if secret is None:
+        if is_in_trash(engine, path):
+            request.deleted_target = DeletedTarget(DeletedKind.SECRET)
         raise NotFound
     version_number: int = request.fields.get("version", 0)
     if version_number <= 0:
@@ -66,6 +70,7 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
     secret, version_number, version = resolve_requested_version(engine, request)
     metadata = secret.describe_version(version_number, version)
     if version.destroyed or (version.deletion_time and version.is_deleted(engine.now())):
+        request.deleted_target = DeletedTarget(DeletedKind.VERSION)
         return build_not_found_response(data={"data": None, "metadata": metadata})
     data = {"data": msgspec.Raw(load_version_data(engine, secret, version_number)), "metadata": metadata}
     return Response(data=data, source=secret if version_number == secret.current_version else None)

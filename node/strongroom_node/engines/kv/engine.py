@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 from strongroom_node.engines.kv import record
@@ -34,6 +35,15 @@ def is_versioned(mount: Mount) -> bool:
     return version == "2"
 
 
+@dataclass(slots=True)
+class TrashIndex:
+    """The latest entries of the trash that this process has read; see `trash.is_in_trash`."""
+
+    window_seconds: float = 0.0
+    last_name: str = ""
+    names_by_path_hash: dict[int, str] = field(default_factory=dict)
+
+
 class KVEngine(Engine):
     """A KV mount.
 
@@ -47,6 +57,7 @@ class KVEngine(Engine):
         super().__init__(context)
         self.is_upgraded = False
         self.upgrade_lock = asyncio.Lock()
+        self.trash_index = TrashIndex()
         self.entry_bytes_max = self.system._get_entry_bytes_max()  # noqa: SLF001  -- not part of the plugin API
 
     def build_size_error(self, body: bytes) -> BadRequest:

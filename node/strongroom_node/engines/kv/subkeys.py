@@ -9,7 +9,7 @@ from strongroom_node.engines.kv.engine import KVEngine
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import DeletedKind, DeletedTarget, Request
 from strongroom_node.sdk.response import Response, build_not_found_response
 
 
@@ -29,6 +29,7 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
     secret, number, version = resolve_requested_version(engine, request)
     metadata = secret.describe_version(number, version)
     if version.is_deleted_or_destroyed(engine.now()):
+        request.deleted_target = DeletedTarget(DeletedKind.VERSION)
         return build_not_found_response(data={"subkeys": None, "metadata": metadata})
     data = msgspec.json.decode(load_version_data(engine, secret, number))
     subkeys = strip_values(data, max(0, int(request.get("depth", 0))))

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.engine import KVEngine
+from strongroom_node.engines.kv.engine import KVEngine, TrashIndex
 from strongroom_node.engines.kv.record import DeletionPeriod, SecretMetadata
 from strongroom_node.engines.kv.shares import ErasedSecret, withdraw_shares
 from strongroom_node.engines.kv.store import list_data_keys, store_secret
@@ -23,6 +23,11 @@ from strongroom_storage.transaction import Transaction
 
 PURGE_KEYS_MAX: Final = 1000
 """Number of deleted keys after which a purge starts another transaction. Deleting them takes a few milliseconds."""
+
+INDEXED_ENTRIES_MAX: Final = 256
+"""How many of the latest deletions a mount's `TrashIndex` holds, in about 40 KiB."""
+INDEX_PAGE_SIZE: Final = 32
+"""How many entries one read of a missing secret adds to that index, in well under a millisecond."""
 
 
 class TrashedSecret(msgspec.Struct, frozen=True, array_like=True):
@@ -60,6 +65,25 @@ def restore_secret(engine: KVEngine, tx: Transaction, key: str, trashed: Trashed
     tx.delete(key)
     store_secret(engine, tx, path, secret)
     return secret
+
+
+def is_in_trash(engine: KVEngine, path: str) -> bool:
+    """Return whether a recently deleted secret had this path. An older or not yet indexed entry is missed.
+
+    The trash is ordered by time, and polling for a missing secret must stay cheap. So it reads each entry once.
+    """
+    window_seconds = engine.system.undo_window()
+    if engine.trash_index.window_seconds != window_seconds:  # new entries may sort before the indexed ones
+        engine.trash_index = TrashIndex(window_seconds)
+    index = engine.trash_index
+    names = index.names_by_path_hash
+    for name in engine.view.walk(TRASH, index.last_name, INDEX_PAGE_SIZE):
+        index.last_name = name
+        if (packed := engine.view.get(TRASH + name)) is not None:
+            names[hash(decode_trashed(packed).path)] = name
+        if len(names) > INDEXED_ENTRIES_MAX:
+            del names[next(iter(names))]
+    return hash(path) in names and engine.view.get_modify_index(TRASH + names[hash(path)]) > 0
 
 
 def iter_trash(engine: KVEngine) -> Iterator[tuple[str, TrashedSecret]]:

@@ -9,12 +9,12 @@ CONNECTION_DOWN: Final = ProblemType(
     "connection_down",
     "warning",
     'The external system "{subject}" was unreachable or rejected its latest call',
-    "Its credentials are neither issued nor revoked. Restore the system, or correct its configuration. The next"
-    ' successful call ends this. "strongroom read sys/connections" (needs read on sys/connections) shows the pending'
-    " revocations.",
+    "Its logins fail, or its credentials are neither issued nor revoked. Restore the system, or correct its"
+    ' configuration. The next successful call ends this. "strongroom read sys/connections" (needs read on'
+    " sys/connections) in the mount's namespace shows the pending revocations.",
     Alert(
         "StrongroomConnectionDown",
-        "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials",
+        "{{ $labels.instance }} cannot reach an external system for logins or credentials",
         "vault_connections_up == 0",
         duration="5m",
     ),

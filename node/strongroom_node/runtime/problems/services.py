@@ -1,4 +1,4 @@
-"""The problems of the setup, the load balancer, external systems, webhooks and replication, on the active node."""
+"""The problems of the setup, the load balancer, webhooks and replication, on the active node."""
 
 import time
 from collections.abc import Iterator
@@ -32,16 +32,6 @@ def check_balancer(member: ClusterMember) -> Iterator[Problem]:
     """Report the healthy members that the load balancer has stopped using."""
     for node_id, silence_seconds in member.balanced_nodes.find_lost().items():
         yield nodes.NODE_NOT_BALANCED.report(node=node_id, period=format_period(silence_seconds))
-
-
-def check_connections(core: Core) -> Iterator[Problem]:
-    """Report the failing external systems of the root namespace. A tenant watches its own at `sys/connections`."""
-    for configured in core.components.connections.list_failing_systems(core.components.router):
-        system = configured.system
-        mount = configured.mount.path
-        yield external.CONNECTION_DOWN.report(
-            system.error, mount=mount, subject=configured.name or mount, since=system.state_changed_at
-        )
 
 
 def check_replication(core: Core) -> Iterator[Problem]:

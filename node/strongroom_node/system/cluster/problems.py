@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from strongroom_node.runtime.problems.node import describe_public_problems
-from strongroom_node.runtime.problems.report import list_problems, list_recurring_errors
+from strongroom_node.runtime.problems.report import hide_tenant_error, list_problems, list_recurring_errors
 from strongroom_node.sdk.fields import AnyValue
 from strongroom_node.sdk.names.equivalents import Equivalent, Reach
 from strongroom_node.sdk.path import Path, Where
@@ -19,6 +19,7 @@ async def read_problems(engine: SystemEngine, request: Request) -> Response:
     """List the problems of all nodes and mounts, and the recurring errors that the caller may see."""
     found = await list_problems(engine.core)
     authorizer = await engine.core.components.authorizers.load(request)
+    found = [hide_tenant_error(engine.core, authorizer, problem) for problem in found]
     entries = [problem.describe() for problem in (*list_recurring_errors(engine.core, authorizer), *found)]
     problems = [entry for entry in entries if entry["severity"] != "note"]
     return Response(data={"problems": problems, "notes": [entry for entry in entries if entry["severity"] == "note"]})
