@@ -440,7 +440,7 @@ async def test_no_write_is_admitted_after_an_interruption_until_the_commands_in_
     commit.admit()
 
 
-async def test_write_that_the_storage_rejects_is_told_apart_from_a_full_queue() -> None:
+async def test_write_that_the_storage_rejects_has_its_own_error() -> None:
     log, _, (write,) = await pipeline_writes(1)
     log.proposals[0][1].set_exception(ProposalRejectedByStorage("permission denied"))
     await run_pending_callbacks()

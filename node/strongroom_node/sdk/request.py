@@ -202,7 +202,7 @@ class Request(Call):
     failure_reason: str = ""
     """Why a login has failed, which its caller is not told; see `note_failure`."""
     deleted_target: DeletedTarget | None = None
-    """What a failed request has addressed, if that existed and was deleted. Its caller is not told."""
+    """What a failed request has addressed, if that existed and was deleted. Only operators see it."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

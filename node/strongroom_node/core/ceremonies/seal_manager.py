@@ -71,6 +71,9 @@ class SealReason(StrEnum):
 class SealManager:
     """Runs a node's ceremonies, such as init, unseal and rekey. Methods return Vault's JSON or raise RequestError."""
 
+    seal_reason: SealReason | None = None
+    """Why this process last sealed the node, or None if it has not."""
+
     def __init__(
         self,
         barrier: Barrier,
@@ -124,8 +127,6 @@ class SealManager:
         self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, clock, self._probe_copy)
         self.is_unsealed_by_recovery_keys = False
         """Whether recovery keys unsealed this node without a seal, until the seal is changed or the node is sealed."""
-        self.seal_reason: SealReason | None = None
-        """Why this process last sealed the node, or None if it has not."""
         self.auto_unsealer = AutoUnsealer(self.key_store, self._auto_unseal, clock)
         self.rekey = Rekey(self.key_store, on_root_key_change, is_recovery=False)
         self.rekey_recovery = Rekey(self.key_store, ignore_root_key_change, is_recovery=True)
