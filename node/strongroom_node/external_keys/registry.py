@@ -27,5 +27,10 @@ async def load_provider(name: str) -> Provider:
     if name == "pkcs11" and find_spec("pkcs11") is None:
         raise BadRequest(f"python-pkcs11 is missing: {format_install_hint('pkcs11')}")
     await import_in_thread(BUILTIN[name])
+    return import_provider(name)
+
+
+def import_provider(name: str) -> Provider:
+    """Return the declaration of a built-in provider, blocking on its first import. Raises ImportError."""
     provider: Provider = import_module(BUILTIN[name]).PROVIDER
     return provider

@@ -7,7 +7,6 @@ import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from pkgutil import resolve_name
 from typing import NamedTuple
 
 from strongroom_node.auth import registry as auth_methods
@@ -17,6 +16,11 @@ from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.fields import Field, Placeholder, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
+lazy from strongroom_node.engines import identity, kv
+lazy from strongroom_node.engines.kv import v1
+lazy from strongroom_node.system import paths as system_paths
+lazy from strongroom_node.system.openapi import direct
+lazy from strongroom_node.tokens import engine as token_engine
 
 METHODS = {
     Operation.READ: "GET",
@@ -28,7 +32,6 @@ METHODS = {
     Operation.DELETE: "DELETE",
 }
 TYPES = {"seconds": "duration", "unix-time": "Unix time", "array": "list", "boolean": "bool", "object": "map"}
-_DIRECT_PATHS = "system.openapi.direct:PATHS"
 
 
 class API(NamedTuple):
@@ -42,10 +45,6 @@ class API(NamedTuple):
     guide: str = ""
 
 
-def _import_paths(*names: str) -> list[Path]:
-    return [path for name in names for path in resolve_name(f"strongroom_node.{name}")]
-
-
 def _load_paths(load_type: Callable[[str], EngineType], name: str) -> Sequence[Path]:
     return load_type(name).paths
 
@@ -53,21 +52,21 @@ def _load_paths(load_type: Callable[[str], EngineType], name: str) -> Sequence[P
 def list_apis() -> list[API]:
     """List the APIs of all built-in mount types."""
     secrets = [
-        API(f"secrets-{name}", f"{title} secrets engine", mount, partial(_import_paths, paths), f"engines/{guide}.md")
-        for name, title, mount, paths, guide in (
-            ("identity", "identity", "identity/", "engines.identity:PATHS", "identity"),
-            ("kv-v1", "kv version 1", "kv/", "engines.kv.v1:PATHS", "kv"),
-            ("kv-v2", "kv version 2", "secret/", "engines.kv:VERSIONED_PATHS", "kv"),
+        API(f"secrets-{name}", f"{title} secrets engine", mount, load_paths, f"engines/{guide}.md")
+        for name, title, mount, load_paths, guide in (
+            ("identity", "identity", "identity/", lambda: identity.PATHS, "identity"),
+            ("kv-v1", "kv version 1", "kv/", lambda: v1.PATHS, "kv"),
+            ("kv-v2", "kv version 2", "secret/", lambda: kv.VERSIONED_PATHS, "kv"),
         )
     ]
     for name in engines.BUILTIN.keys() - {"kv"}:
         load = partial(_load_paths, engines.load_engine_type, name)
         secrets.append(API(f"secrets-{name}", f"{name} secrets engine", f"{name}/", load, f"engines/{name}.md"))
-    auth = [API("auth-token", "token auth method", "auth/token/", partial(_import_paths, "tokens.engine:PATHS"))]
+    auth = [API("auth-token", "token auth method", "auth/token/", lambda: token_engine.PATHS)]
     for name in auth_methods.BUILTIN.keys() - {"oidc"}:  # another name of jwt
         load = partial(_load_paths, auth_methods.load_auth_method, name)
         auth.append(API(f"auth-{name}", f"{name} auth method", f"auth/{name}/", load, f"auth/{name}.md"))
-    system = API("sys", "sys", "sys/", partial(_import_paths, _DIRECT_PATHS, "system.paths:PATHS"))
+    system = API("sys", "sys", "sys/", lambda: [*direct.PATHS, *system_paths.PATHS])
     return [system, *sorted(secrets), *sorted(auth)]
 
 
@@ -131,10 +130,7 @@ def describe_path(api: API, path: Path) -> Iterator[str]:
         path.sudo and "Needs `sudo`.",
         path.exists and "A write needs `create` if the item is new, and otherwise `update`.",
         path.accepts_any_fields and "Accepts any fields.",
-        api.name == "sys"
-        and not path.in_namespaces
-        and path not in _import_paths(_DIRECT_PATHS)
-        and "Only in the root namespace.",
+        api.name == "sys" and not path.in_namespaces and path not in direct.PATHS and "Only in the root namespace.",
     )
     yield f"{methods}: {escape_text(path.help)} {' '.join(note for note in notes if note)}".strip()
     yield escape_text(path.description)

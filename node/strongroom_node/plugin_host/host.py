@@ -6,8 +6,7 @@ import time
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
 
 import structlog
@@ -16,10 +15,9 @@ from strongroom_client.common.backoff import Backoff
 from strongroom_node.plugin_host.binary import HostSettings, PluginBinary, open_verified
 from strongroom_node.plugin_host.errors import PluginUnavailable
 from strongroom_node.plugin_host.instance import PluginInstance
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_storage.errors import NotActive
-
-if TYPE_CHECKING:
-    from strongroom_node.plugin_host.process import PluginProcess
+lazy from strongroom_node.plugin_host.process import PluginProcess
 
 RESTART_BACKOFF: Final = Backoff(1.0, 30.0)
 
@@ -164,14 +162,14 @@ class PluginHost:
     async def _start_process(self, binary: PluginBinary, term: Hashable | None) -> PluginProcess:
         stop_count = self._stop_count
         # The import and the binary's checksum each take about 100 ms, so both run on a thread.
-        module = await self._run_blocking(import_module, f"{__package__}.process")
+        await import_in_thread("strongroom_node.plugin_host.process")
         with await self._run_blocking(lambda: os.fdopen(open_verified(self.settings, binary), "rb")) as executable:
             if stop_count != self._stop_count or term not in {None, self._get_term()}:
                 raise PluginUnavailable(binary.name, "this node was sealed or lost leadership")
             if len(self._processes) >= PROCESSES_MAX:
                 reason = f"this node already runs {PROCESSES_MAX} plugin processes; remove unused mounts or connections"
                 raise PluginUnavailable(binary.name, reason)
-            process: PluginProcess = module.PluginProcess(binary, self._remove_process)
+            process = PluginProcess(binary, self._remove_process)
             process.spawn(executable.fileno(), self.settings)
         state = self._processes[process] = _ProcessState(term)
         try:

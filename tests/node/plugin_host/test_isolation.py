@@ -8,7 +8,7 @@ from support.fakes.plugin import install_script
 from support.harness.node import running_node
 
 from strongroom_node.plugin_host import host as host_module
-from strongroom_node.plugin_host import process, rpc
+from strongroom_node.plugin_host import rpc
 from strongroom_node.plugin_host.backend import messages, paths
 from strongroom_node.plugin_host.backend.declaration import build_external_engine_type
 from strongroom_node.plugin_host.binary import HostSettings
@@ -69,7 +69,7 @@ def plugin(monkeypatch):
             }
             return replies.get(method.rpartition("/")[2]) or reply_type()
 
-    monkeypatch.setattr(process, "PluginProcess", FakeProcess)
+    monkeypatch.setattr(host_module, "PluginProcess", FakeProcess)
     return state
 
 
@@ -128,14 +128,23 @@ async def test_instance_of_an_earlier_term_gets_no_call(plugin, host, binaries):
 
 @pytest.mark.parametrize("cause", ["new term", "seal", "reload", "limit"])
 async def test_no_process_remains_if_the_node_changes_while_it_starts(plugin, host, binaries, monkeypatch, cause):
+    is_verifying, may_continue = asyncio.Event(), asyncio.Event()
+
+    async def pause_verification(verify):
+        is_verifying.set()
+        await may_continue.wait()
+        return verify()
+
+    monkeypatch.setattr(host, "_run_blocking", pause_verification)
     opening = asyncio.create_task(host.open(binaries["secret"], "owner"))
-    await asyncio.sleep(0)
+    await is_verifying.wait()
     if cause == "new term":
         plugin.term += 1
     elif cause == "limit":
         monkeypatch.setattr(host_module, "PROCESSES_MAX", 0)
     else:
         await (host.stop_processes() if cause == "seal" else host.reload(lambda _instance: True))
+    may_continue.set()
     with pytest.raises(PluginUnavailable):
         await opening
     assert not any(started.is_running for started in plugin.processes)

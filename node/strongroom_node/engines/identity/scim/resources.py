@@ -1,11 +1,10 @@
 """The handlers of `Users` and `Groups`."""
 
 import asyncio
-import importlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Final
 
 import msgspec
 import structlog
@@ -24,9 +23,7 @@ from strongroom_node.sdk.internal.scim import MEDIA_TYPE, SCIMConflict, SCIMInva
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.transaction import Transaction
-
-if TYPE_CHECKING:
-    from strongroom_node.engines.identity.scim.parser import Projection
+lazy from strongroom_node.engines.identity.scim import parser  # slow to import, so used only in threads
 
 _BuildChange = Callable[[Change | None], Awaitable[Change]]
 """Returns the new state of a resource from its current state, which is None for a creation."""
@@ -36,11 +33,6 @@ _log = structlog.get_logger("identity")
 _DISABLED_BY_ADMINISTRATOR: Final = "an administrator has disabled this user, and must enable the entity again"
 _WRITE_ATTEMPTS_MAX: Final = 10
 """How often a patch is applied again because another request changed the resource in the meantime."""
-
-
-async def call_parser[T](engine: IdentityEngine, call: Callable[[Any], T]) -> T:
-    """Pass the module `parser` to a function, in a thread. The first call imports the module there."""
-    return await engine.system.run_blocking(lambda: call(importlib.import_module(f"{__package__}.parser")))
 
 
 def build_response(document: Document, status_code: int = 200, headers: dict[str, str] | None = None) -> Response:
@@ -88,16 +80,15 @@ def _build_not_found_error(kind: Kind) -> NotFound:
     return NotFound(f"this SCIM client has no {kind} with that ID")
 
 
-async def _parse_projection(engine: IdentityEngine, request: Request, kind: Kind) -> Projection | None:
+async def _parse_projection(engine: IdentityEngine, request: Request, kind: Kind) -> parser.Projection | None:
     included = request.query.get("attributes", "")
     excluded = request.query.get("excludedAttributes", "")
     if not included and not excluded:
         return None
-    projection: Projection = await call_parser(engine, lambda parser: parser.parse_projection(kind, included, excluded))
-    return projection
+    return await engine.system.run_blocking(lambda: parser.parse_projection(kind, included, excluded))
 
 
-async def _render(directory: Directory, resource_id: str, projection: Projection | None) -> Document:
+async def _render(directory: Directory, resource_id: str, projection: parser.Projection | None) -> Document:
     documents = await directory.render([resource_id], projection)
     if not documents:
         raise _build_not_found_error(directory.kind)
@@ -118,7 +109,7 @@ async def query_resources(kind: Kind, engine: IdentityEngine, request: Request) 
     offset = max(request.get("startIndex"), 1) - 1
     count = min(max(request.get("count"), 0), PAGE_SIZE_MAX)
     if request.has("filter"):
-        query_filter = await call_parser(engine, lambda parser: parser.parse_filter(kind, request.fields["filter"]))
+        query_filter = await engine.system.run_blocking(lambda: parser.parse_filter(kind, request.fields["filter"]))
         matching_ids = await directory.search(query_filter)
         page_ids, total = matching_ids[offset : offset + count], len(matching_ids)
     else:
@@ -230,9 +221,8 @@ async def _await_offboarding(engine: IdentityEngine, entity_id: str) -> None:
 async def _parse_change(engine: IdentityEngine, request: Request, kind: Kind, state: Change | None) -> Change:
     if state is not None and request.operation is Operation.PATCH:
         name, attributes = state.name, state.attributes
-        patch = await call_parser(engine, lambda parser: parser.apply_patch(kind, name, attributes, request.data))
-        return cast("Change", patch)
-    change: Change = await call_parser(engine, lambda parser: parser.parse_resource(kind, request.data))
+        return await engine.system.run_blocking(lambda: parser.apply_patch(kind, name, attributes, request.data))
+    change = await engine.system.run_blocking(lambda: parser.parse_resource(kind, request.data))
     # Responses show `active` even if the request omits it. The entity stays enabled or disabled then.
     return replace(change, attributes={"active": True, **change.attributes}) if kind == "user" else change
 

@@ -14,6 +14,7 @@ from strongroom_node.sdk.names.equivalents import Equivalent, Reach, declare_ali
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
+lazy from strongroom_node.engines.identity.scim import parser
 
 _PASSWORD_FIELDS: Final = frozenset({"password", "urn:ietf:params:scim:schemas:core:2.0:user:password", "operations"})
 """The members of a request that can hold a user's password. Audit records omit them, even with `log_raw`."""
@@ -62,7 +63,7 @@ async def read_configuration(engine: IdentityEngine, _request: Request) -> Respo
 async def read_discovery(endpoint: str, engine: IdentityEngine, request: Request) -> Response:
     """Return all schemas or resource types, or the one that the URL names."""
     resources.require_client(engine.store.view, request)
-    documents_by_endpoint = await resources.call_parser(engine, lambda parser: parser.build_discovery_documents())
+    documents_by_endpoint = await engine.system.run_blocking(lambda: parser.build_discovery_documents())  # noqa: PLW0108 -- imports in the thread
     documents = [
         {
             **each,

@@ -1,11 +1,9 @@
 """One entity's passkeys, used challenges and invitation for one WebAuthn method."""
 
-import asyncio
 import hashlib
 import hmac
 from collections.abc import Sequence
-from importlib import import_module
-from typing import Any, Final, NamedTuple, Protocol, cast
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -15,9 +13,13 @@ from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope, Pur
 from strongroom_node.identity.mfa.records import Invitation, MFAAttempts, MFAMethod, Passkey, WebAuthnSettings
 from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.identity.mfa.store import MFAStore
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_base62, random_bytes, random_uuid
 from strongroom_storage.transaction import Transaction
+lazy from strongroom_node.identity.mfa.passkeys import verification
+
+_VERIFICATION_MODULE: Final = "strongroom_node.identity.mfa.passkeys.verification"
 
 PASSKEYS_MAX: Final = 16
 """Passkeys per entity and method. Every challenge lists them all, and a browser tries each on a security key."""
@@ -76,21 +78,21 @@ class EntityPasskeys:
 
     async def verify(self, assertion: str, scope: ChallengeScope) -> None:
         """Verify an assertion and use up its challenge. Raises FactorRejected."""
-        verifier = await _load_verifier()
+        await import_in_thread(_VERIFICATION_MODULE)
         with self._store.view.transaction() as tx:
-            self._use_assertion(tx, verifier, assertion, scope)
+            self._use_assertion(tx, assertion, scope)
         await tx.commit()
 
     async def enroll(self, credential: str, name: str, session: str, proof: Proof) -> Passkey:
         """Add a passkey. Raises FactorRejected for the proof, and BadRequest for the credential."""
-        verifier = await _load_verifier()
+        await import_in_thread(_VERIFICATION_MODULE)
         with self._store.view.transaction() as tx:
             self._require_method(tx)
             # A passcode can be phished, so it must not add a passkey beside the ones that resist phishing.
             if not proof.has_other_factor or self._read(tx):
-                self._use_proof(tx, verifier, proof, ChallengeScope(Purpose.ENROLL, session))
+                self._use_proof(tx, proof, ChallengeScope(Purpose.ENROLL, session))
             try:
-                passkey, challenge = verifier.verify_registration(
+                passkey, challenge = verification.verify_registration(
                     self.settings, credential, self._user_handle, self._store.now()
                 )
                 self._use_challenge(tx, challenge, ChallengeScope(Purpose.CREATE, session))
@@ -109,9 +111,9 @@ class EntityPasskeys:
 
     async def remove(self, passkey_id: str, session: str, proof: Proof) -> None:
         """Remove a passkey for its owner. Raises FactorRejected for the proof, and BadRequest for the ID."""
-        verifier = await _load_verifier()
+        await import_in_thread(_VERIFICATION_MODULE)
         with self._store.view.transaction() as tx:
-            self._use_proof(tx, verifier, proof, ChallengeScope(Purpose.REMOVE, session, passkey_id))
+            self._use_proof(tx, proof, ChallengeScope(Purpose.REMOVE, session, passkey_id))
             self._delete(tx, passkey_id)
         await tx.commit()
 
@@ -170,11 +172,11 @@ class EntityPasskeys:
 
     # --- inside a transaction ------------------------------------------------------------------------
 
-    def _use_proof(self, tx: Transaction, verifier: _Verifier, proof: Proof, scope: ChallengeScope) -> None:
+    def _use_proof(self, tx: Transaction, proof: Proof, scope: ChallengeScope) -> None:
         if proof.invitation:
             self._use_invitation(tx, proof.invitation)
         elif proof.assertion:
-            self._use_assertion(tx, verifier, proof.assertion, scope)
+            self._use_assertion(tx, proof.assertion, scope)
         else:
             raise FactorRejected("this needs an assertion of an enrolled passkey, or an administrator's invitation")
 
@@ -188,8 +190,8 @@ class EntityPasskeys:
             raise FactorRejected("the invitation is wrong, used or expired")
         tx.delete(self._invitation_key)
 
-    def _use_assertion(self, tx: Transaction, verifier: _Verifier, assertion: str, scope: ChallengeScope) -> None:
-        passkey, challenge = verifier.verify_assertion(self.settings, assertion, self._read(tx), self._store.now())
+    def _use_assertion(self, tx: Transaction, assertion: str, scope: ChallengeScope) -> None:
+        passkey, challenge = verification.verify_assertion(self.settings, assertion, self._read(tx), self._store.now())
         self._use_challenge(tx, challenge, scope)
         self._update(tx, passkey)
 
@@ -234,20 +236,3 @@ def _require_room(passkeys: Sequence[Passkey]) -> None:
 
 def _hash(code: str) -> bytes:
     return hashlib.sha256(code.encode()).digest()
-
-
-class _Verifier(Protocol):
-    """The module `verification`."""
-
-    def verify_registration(
-        self, settings: WebAuthnSettings, encoded: str, user_handle: bytes, now: float
-    ) -> tuple[Passkey, bytes]: ...
-
-    def verify_assertion(
-        self, settings: WebAuthnSettings, encoded: str, passkeys: Sequence[Passkey], now: float
-    ) -> tuple[Passkey, bytes]: ...
-
-
-async def _load_verifier() -> _Verifier:
-    """Import the `webauthn` library in a thread, because the first import would stall the event loop."""
-    return cast("_Verifier", await asyncio.to_thread(import_module, f"{__package__}.verification"))

@@ -1,12 +1,11 @@
 """OpenBao's external keys: HSM configurations, their keys, and the mounts allowed to use them. No HSM is contacted."""
 
-from importlib import import_module
 from typing import Any, Final
 
 from strongroom_client.common.extras import format_install_hint
 from strongroom_node.external_keys.provider import Provider, parse_settings
 from strongroom_node.external_keys.records import CONFIGS, KEYS, KeyMapping, ProviderConfig
-from strongroom_node.external_keys.registry import BUILTIN
+from strongroom_node.external_keys.registry import BUILTIN, import_provider
 from strongroom_node.system.external_keys import CONFIGS_MAX, GRANTS_MAX, KEYS_MAX
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -50,7 +49,7 @@ def _check_config(namespace: SourceNamespace, item: Item, config: ProviderConfig
             raise Omitted("only the root namespace may use pkcs11")
         item.report_change("its lib must be a name in the server's pkcs11_libraries")
     try:
-        provider: Provider = import_module(BUILTIN[config.plugin]).PROVIDER
+        provider = import_provider(config.plugin)
     except ImportError:
         raise Omitted(f"a library is missing: {format_install_hint(config.plugin)}") from None
     with omit_on_error("it has settings that its plugin does not support"):

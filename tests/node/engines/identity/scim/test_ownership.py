@@ -276,14 +276,14 @@ async def test_client_with_resources_is_deleted_only_with_a_flag(okta, node, mon
 
 
 async def test_write_fails_if_the_client_is_replaced_while_the_request_is_parsed(okta, node, monkeypatch):
-    call_parser = resources.call_parser
+    parse_change = resources._parse_change
 
-    async def replace_client(engine, call):
+    async def replace_client(*arguments):
         await node.request("delete", CLIENT)
         await node.request("update", CLIENT, access_grant_principal=okta.principal)
-        return await call_parser(engine, call)
+        return await parse_change(*arguments)
 
-    monkeypatch.setattr(resources, "call_parser", replace_client)
+    monkeypatch.setattr(resources, "_parse_change", replace_client)
     assert (await okta.send("POST", "Users", {"userName": "ann"})).status == 403
     assert isinstance(await node.expect_error("read", "identity/entity/name/ann"), NotFound)
 
