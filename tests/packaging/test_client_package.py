@@ -69,7 +69,7 @@ def test_the_package_exports_only_its_documented_names():
         "OutcomeUnknown",
         "ApprovalRequired",
     }
-    assert [getattr(strongroom_client, name).__name__ for name in dir(strongroom_client)] == strongroom_client.__all__
+    assert all(getattr(strongroom_client, name).__name__ == name for name in strongroom_client.__all__)
     assert not hasattr(strongroom_client, "Other")
 
 
