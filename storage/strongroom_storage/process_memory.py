@@ -3,6 +3,7 @@
 import ctypes
 import os
 import resource
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -20,7 +21,8 @@ class MemoryLockFailed(OSError):
 def disable_core_dumps() -> None:
     """Disable core dumps, and block debuggers and `/proc/PID/mem` for other processes of the same user."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    set_process_option(_PR_SET_DUMPABLE, 0, failure_event="cannot protect the process's memory from debuggers")
+    if sys.platform == "linux":  # the CLI also calls this on macOS, which has no `prctl`
+        set_process_option(_PR_SET_DUMPABLE, 0, failure_event="cannot protect the process's memory from debuggers")
 
 
 def set_process_option(option: int, value: int, *, failure_event: str) -> None:

@@ -33,6 +33,12 @@ FLAT_PACKAGES = {"node/strongroom_node/cli/commands", "tests/node/cli", "tests/c
 NARROW_JSON_HANDLERS = {
     "node/strongroom_node/sdk/kubernetes/documents.py",  # falls back to YAML; its caller handles deep nesting
 }
+# Besides each registry.py: two more lists of extensions, and `import_in_thread`, which returns nothing.
+IMPORTERS_BY_NAME = {
+    "node/strongroom_node/cli/lookup.py",
+    "node/strongroom_node/identity/mfa/services/__init__.py",
+    "node/strongroom_node/sdk/concurrency/loading.py",
+}
 UNTESTED = Path(__file__).with_name("untested.txt")
 
 
@@ -104,6 +110,16 @@ def test_no_module_imports_pickle() -> None:
             if any(name.split(".")[0] in forbidden for name in names):
                 violations.append(f"{shown(path)}:{node.lineno}")
     assert not violations
+
+
+def test_only_registries_import_by_name() -> None:
+    """Neither import-linter nor mypy sees an import through a string. Use `lazy from` instead."""
+    importers = {
+        shown(path)
+        for _, path in modules()
+        if path.name != "registry.py" and re.search(r"\b(import_module|__import__|resolve_name)\b", path.read_text())
+    }
+    assert importers == IMPORTERS_BY_NAME
 
 
 def test_except_clauses_around_json_decoding_catch_more_than_msgspec_errors() -> None:

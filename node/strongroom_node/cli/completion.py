@@ -80,9 +80,7 @@ def _complete_value(line: str, environment: Mapping[str, str], streams: Streams)
         parsed = parse_flags(command.list_flags(), words, completion_environment)
     except UsageFailed:
         return []
-    context = Context(
-        PROGRAM, parsed.arguments, parsed.flags, streams, completion_environment, ClientCache(), is_completion=True
-    )
+    context = Context(PROGRAM, parsed.arguments, parsed.flags, streams, completion_environment, ClientCache())
     completion = flag.completion if flag else _select_argument_completion(command, len(parsed.arguments))
     if completion == "files":
         values = complete_file(current_word)

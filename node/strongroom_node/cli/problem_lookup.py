@@ -18,7 +18,7 @@ def limit_to_one_attempt(client: SyncClient, timeout_seconds: float) -> SyncClie
 
 def look_up_problems(context: Context, path: str = "sys/problems") -> list[dict[str, Any]] | None:
     """Return the entries at `path`, or None if the token may not read them, or the server has or sends none."""
-    client = context._replace(is_completion=True).create_client()  # it prompts for no passkey, and awaits no approval
+    client = context._replace(on_pending=None, on_denied=None).create_client()
     client = limit_to_one_attempt(client, LOOKUP_TIMEOUT_SECONDS)
     try:
         entries = client.call("GET", path).data().get("problems")

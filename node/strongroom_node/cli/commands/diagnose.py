@@ -1,8 +1,7 @@
 """`operator diagnose`: load the configuration as a server would, and check for problems."""
 
 import os
-from importlib import import_module
-from typing import Any, Final
+from typing import Final
 
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
@@ -10,31 +9,24 @@ from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import show_progress_if_slow
+lazy from strongroom_node.server.diagnosis import CHECKS, diagnose
+lazy from strongroom_node.server.diagnosis.finding import Finding
 
 EXIT_FAILURES: Final = 1
 EXIT_WARNINGS: Final = 2
 EXIT_NO_CONFIG: Final = 3
-EXIT_INTERNAL_ERROR: Final = 4
 
 
 def _run_diagnose(context: Context) -> int:
     paths = context.flags.get_list("config")
     if not paths:
         raise CommandFailed("Must specify a configuration file using -config.", EXIT_NO_CONFIG)
-    try:
-        diagnosis = import_module("strongroom_node.server.diagnosis")
-    except ImportError as error:
-        raise CommandFailed(
-            f"The server is not installed here: {error.name} is missing.", EXIT_INTERNAL_ERROR
-        ) from error
     skipped_checks = context.flags.get_list("skip")
     for name in skipped_checks:
-        if name not in diagnosis.CHECKS and name != "initialize":
-            context.streams.print_stderr(
-                f'Ignoring unknown check "{name}". Valid checks: {", ".join(diagnosis.CHECKS)}'
-            )
+        if name not in CHECKS and name != "initialize":
+            context.streams.print_stderr(f'Ignoring unknown check "{name}". Valid checks: {", ".join(CHECKS)}')
     with show_progress_if_slow(context.streams.stderr, "Running the checks"):
-        findings: list[Any] = diagnosis.diagnose(paths, os.environ, skipped_checks)
+        findings = diagnose(paths, os.environ, skipped_checks)
     if context.format != "table":
         print_value(context, [{name: getattr(finding, name) for name in finding.__slots__} for finding in findings])
     else:
@@ -43,7 +35,7 @@ def _run_diagnose(context: Context) -> int:
     return EXIT_FAILURES if "failure" in statuses else EXIT_WARNINGS if "warning" in statuses else OK
 
 
-def _print_findings(context: Context, findings: list[Any]) -> None:
+def _print_findings(context: Context, findings: list[Finding]) -> None:
     for finding in findings:
         component = finding.about
         context.streams.print_line(f"[ {finding.status:^7} ] {component}: {finding.text}")

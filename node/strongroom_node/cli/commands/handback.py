@@ -1,15 +1,17 @@
 """`operator handback`: convert a snapshot into the `file` storage of a Vault or OpenBao server."""
 
-from typing import Any, Final
+from typing import Final
 
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands import consent
-from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
+from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.formats.takeover import describe_handback, describe_plan
+lazy from strongroom_node.handback.errors import HandbackFailed
+lazy from strongroom_node.handback.run import HandbackOptions, HandbackResult, hand_back
 
 _STEPS: Final = ("Reading", "Indexing", "Converting", "Writing")
 _TARGETS: Final = ("vault", "openbao")
@@ -37,10 +39,9 @@ def _run_handback(context: Context) -> int:
     return OK
 
 
-def _convert_snapshot(context: Context, accepted_omissions: set[str], offline_run: OfflineRun) -> Any:
-    run = import_server_module("strongroom_node.handback.run")
+def _convert_snapshot(context: Context, accepted_omissions: set[str], offline_run: OfflineRun) -> HandbackResult:
     flags = context.flags
-    options = run.HandbackOptions(
+    options = HandbackOptions(
         snapshot_path=flags.get_string("from-snapshot"),
         directory=flags.get_string("to"),
         environ=context.environment,
@@ -54,8 +55,8 @@ def _convert_snapshot(context: Context, accepted_omissions: set[str], offline_ru
     )
     try:
         with offline_run.supervise():
-            return run.hand_back(options)
-    except run.HandbackFailed as error:
+            return hand_back(options)
+    except HandbackFailed as error:
         raise CommandFailed(f"Error handing back: {escape_controls(str(error))}", EXIT_FAILED) from error
 
 

@@ -5,14 +5,13 @@ import shlex
 from datetime import datetime
 from functools import partial
 from tempfile import NamedTemporaryFile
-from typing import IO, Any, Final
+from typing import Any, Final
 
 from strongroom_client.common.paths import is_directory
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun, SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.kv_path import MOUNT, prepend_mount
-from strongroom_node.cli.commands.offline_run import import_server_module
 from strongroom_node.cli.commands.recover import BACKUP, escape_lines
 from strongroom_node.cli.commands.snapshot import CHUNK_BYTES, TRANSFER_TIMEOUT_SECONDS
 from strongroom_node.cli.context import Context
@@ -23,6 +22,9 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine, track_upload
 from strongroom_node.cli.times import parse_time_flag
+lazy from strongroom_node.backup.log_archive.bundle import download_backup
+lazy from strongroom_node.backup.log_archive.errors import ArchiveError
+lazy from strongroom_storage.process_memory import disable_core_dumps
 
 _ERROR_PREFIX: Final = "Error undoing changes"
 _MOVE_HINT: Final = "Undo does not reverse a move. To do that, move the secrets back."
@@ -51,13 +53,13 @@ def _undo_changes(context: Context) -> int:
         return _plan_and_apply(context, fields, file.name)
 
 
-def _download_backup(context: Context, time: Any, file: IO[bytes]) -> bool:
+def _download_backup(context: Context, time: Any, file: Any) -> bool:
     """Download the encrypted objects that lead to an RFC 3339 time. Return whether they include a log."""
-    bundle = import_server_module("strongroom_node.backup.log_archive.bundle")
+    disable_core_dumps()
     flags = context.flags
     try:
         with ProgressLine(context.streams.stderr) as progress:
-            has_log, warnings = bundle.download_backup(
+            has_log, warnings = download_backup(
                 flags.get_string("from"),
                 flags.get_string("backup"),
                 datetime.fromisoformat(time).timestamp() if time else None,
@@ -65,11 +67,11 @@ def _download_backup(context: Context, time: Any, file: IO[bytes]) -> bool:
                 partial(progress.show_bytes, "Downloading"),
             )
         file.flush()
-    except (bundle.ArchiveError, OSError) as error:
+    except (ArchiveError, OSError) as error:
         raise CommandFailed(f"Error reading the backup: {escape_lines(str(error))}") from error
     for warning in warnings:
         context.streams.print_stderr(escape_controls(f"WARNING! {warning}."))
-    return bool(has_log)
+    return has_log
 
 
 def _plan_and_apply(context: Context, fields: dict[str, Any], snapshot_path: str) -> int:

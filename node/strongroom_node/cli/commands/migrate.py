@@ -2,7 +2,6 @@
 
 import os
 from functools import partial
-from importlib import import_module
 from typing import Final
 
 from strongroom_node.cli.command import Command
@@ -10,6 +9,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.progress import ProgressLine
+lazy from strongroom_node.server.migration import MigrationFailed, migrate
 
 
 def _run_migrate(context: Context) -> int:
@@ -25,13 +25,9 @@ def _run_migrate(context: Context) -> int:
         context.streams.print_line("There is no migration lock to reset.")
         return OK
     try:
-        module = import_module("strongroom_node.server.migration")
-    except ImportError as error:
-        raise CommandFailed(f"The server is not installed here: {error.name} is missing.", 2) from error
-    try:
         with ProgressLine(context.streams.stderr) as progress:
-            summary = module.migrate(paths, os.environ, partial(_show_progress, progress))
-    except module.MigrationFailed as error:
+            summary = migrate(paths, os.environ, partial(_show_progress, progress))
+    except MigrationFailed as error:
         raise CommandFailed(f"Error migrating: {error}", 2) from error
     context.streams.print_line(summary)
     return OK

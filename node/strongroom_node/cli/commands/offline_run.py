@@ -5,8 +5,6 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, redirect_stdout
-from importlib import import_module
-from types import ModuleType
 from typing import Final
 
 from strongroom_node.cli.commands.signals import handle_first_signal
@@ -14,25 +12,17 @@ from strongroom_node.cli.commands.snapshot_verify import create_share_reader
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.progress import ProgressLine, format_seconds
+lazy from strongroom_storage.process_memory import disable_core_dumps
 
 EXIT_FAILED: Final = 1
 _WRITE_PHASE: Final = "Writing"
-
-
-def import_server_module(name: str) -> ModuleType:
-    """Import the server code that a command runs, and disable core dumps, because it will hold the root key."""
-    try:
-        module = import_module(name)
-    except ImportError as error:
-        raise CommandFailed(f"The server is not installed here: {error.name} is missing.", EXIT_FAILED) from error
-    import_module("strongroom_storage.process_memory").disable_core_dumps()
-    return module
 
 
 class OfflineRun:
     """One run of a command that fills an empty storage. The last of its `phases` writes, and runs only with -yes."""
 
     def __init__(self, context: Context, noun: str, phases: Sequence[str], *, is_recovery_key: bool = False) -> None:
+        disable_core_dumps()  # this process will hold the root key
         self._phases = phases
         self._step_count = len(phases) - (not context.flags.get_bool("yes"))
         self._interrupted_message = f"The {noun} was interrupted. Nothing was written."

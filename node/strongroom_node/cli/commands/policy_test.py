@@ -3,7 +3,6 @@
 import os
 import time
 from collections.abc import Iterator
-from importlib import import_module
 from typing import Final
 
 from strongroom_client.common.paths import is_directory
@@ -15,6 +14,7 @@ from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
+lazy from strongroom_node.policy.assertions import PolicyTestsInvalid, run_policy_tests
 
 EXIT_FAILED: Final = 1
 
@@ -22,11 +22,10 @@ _EXPECTATION_VERBS: Final = {"needs_approval": "require approval for", "needs_mf
 
 
 def _run_tests(context: Context) -> int:
-    assertions = import_module("strongroom_node.policy.assertions")  # server code, which no other command may load
     files = {file: read_text(context, file) for path in context.arguments for file in _list_files(path)}
     try:
-        report = assertions.run_policy_tests(files, time.time())
-    except assertions.PolicyTestsInvalid as error:
+        report = run_policy_tests(files, time.time())
+    except PolicyTestsInvalid as error:
         lines = f"Error: {error}".rstrip().replace("\t", "  ").split("\n")
         raise CommandFailed("\n".join(map(escape_controls, lines)), EXIT_FAILED) from error
     for warning in report.get("warnings", ()):

@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
+from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -14,6 +14,9 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.formats.takeover import list_storage_warnings
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.times import parse_time_flag
+lazy from strongroom_node.recovery.listing import list_backups
+lazy from strongroom_node.recovery.run import RecoveryFailed, RecoveryOptions, RecoveryResult, RecoveryTarget, recover
+lazy from strongroom_storage.process_memory import disable_core_dumps
 
 _STEPS: Final = ("Reading", "Replaying", "Decrypting", "Checking versions", "Starting mounts", "Writing")
 
@@ -47,10 +50,10 @@ def _list_backups(context: Context) -> int:
     for name in ("only-revocations", "recovery-keys", "to-index", "to-time", "yes"):
         if flags.is_provided(name):
             raise UsageFailed(f"-{name} does not apply to -list")
-    listing = import_server_module("strongroom_node.recovery.listing")
+    disable_core_dumps()
     try:
-        report = listing.list_backups(flags.get_string("from"), flags.get_string("backup"))
-    except listing.RecoveryFailed as error:
+        report = list_backups(flags.get_string("from"), flags.get_string("backup"))
+    except RecoveryFailed as error:
         raise CommandFailed(f"Error listing the backups: {escape_lines(str(error))}", EXIT_FAILED) from error
     if flags.get_list("config"):
         report["warnings"].append("-list does not read -config, so its seals were not tried")
@@ -83,14 +86,13 @@ def _parse_target(context: Context) -> tuple[float | None, int | None]:
     return datetime.fromisoformat(time).timestamp() if time else None, None
 
 
-def _recover(context: Context, offline_run: OfflineRun) -> Any:
+def _recover(context: Context, offline_run: OfflineRun) -> RecoveryResult:
     flags = context.flags
     time, index = _parse_target(context)
-    run = import_server_module("strongroom_node.recovery.run")
-    options = run.RecoveryOptions(
+    options = RecoveryOptions(
         source=flags.get_string("from"),
         backup=flags.get_string("backup"),
-        target=run.RecoveryTarget(time=time, index=index),
+        target=RecoveryTarget(time=time, index=index),
         environ=context.environment,
         read_share=offline_run.read_share,
         use_recovery_keys=flags.get_bool("recovery-keys"),
@@ -99,8 +101,8 @@ def _recover(context: Context, offline_run: OfflineRun) -> Any:
     )
     try:
         with offline_run.supervise():
-            return run.recover(options, flags.get_list("config"), write_target=flags.get_bool("yes"))
-    except run.RecoveryFailed as error:
+            return recover(options, flags.get_list("config"), write_target=flags.get_bool("yes"))
+    except RecoveryFailed as error:
         raise CommandFailed(f"Error recovering: {escape_lines(str(error))}", EXIT_FAILED) from error
 
 

@@ -12,7 +12,7 @@ from strongroom_client.request import WARNING_HEADER
 from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.backups.api import DRILL_PATH, MARKER_PATH, STATUS_PATH, list_names
-from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
+from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.drill.recovery_report import (
     PeriodCheck,
@@ -25,6 +25,14 @@ from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
+lazy from strongroom_node.recovery.drill import (
+    RecoveryFailed,
+    RecoveryOptions,
+    check_period,
+    load_seals,
+    recover_marker,
+)
+lazy from strongroom_storage.process_memory import disable_core_dumps
 
 POLICY: Final = """path "sys/drill/recovery*" {
   capabilities = ["update", "sudo"]
@@ -61,7 +69,7 @@ class RecoveryDrill:
         self._client = client
         self._shares: dict[int, str] = {}
         self._archive = self._choose_archive()
-        self._offline = import_server_module("strongroom_node.recovery.drill")
+        disable_core_dumps()
         self._seals, untested_keys = self._choose_keys()
         self.plan: Body = {
             "kind": "recovery",
@@ -136,10 +144,10 @@ class RecoveryDrill:
             return {_UNSEAL_KEYS: None}, []
         config_paths = flags.get_list("config")
         try:
-            seals = self._offline.load_seals(config_paths, self._context.environment) if config_paths else {}
-        except self._offline.RecoveryFailed as error:
+            seals = load_seals(config_paths, self._context.environment) if config_paths else {}
+        except RecoveryFailed as error:
             raise CommandFailed(f"Error loading the configuration: {error}") from error
-        keys = {_format_seal(name): seal for name, seal in seals.items()}
+        keys: dict[str, Any] = {_format_seal(name): seal for name, seal in seals.items()}
         if flags.get_bool("recovery-keys"):
             keys[_RECOVERY_KEYS] = None
         if not keys:
@@ -177,8 +185,8 @@ class RecoveryDrill:
         options = self._build_options(key, offline_run)
         try:
             with offline_run.supervise():
-                warnings = self._offline.recover_marker(options, seal, marker_id)
-        except self._offline.RecoveryFailed as error:
+                warnings = recover_marker(options, seal, marker_id)
+        except RecoveryFailed as error:
             return RecoveryAttempt(key, offline_run.duration_seconds, " ".join(str(error).split()))
         return RecoveryAttempt(key, offline_run.duration_seconds, warnings=tuple(warnings))
 
@@ -186,8 +194,8 @@ class RecoveryDrill:
         offline_run = OfflineRun(self._context, "drill", ("Replaying",), is_recovery_key=key == _RECOVERY_KEYS)
         try:
             with offline_run.supervise():
-                result = self._offline.check_period(self._build_options(key, offline_run), self._seals[key])
-        except self._offline.RecoveryFailed as error:
+                result = check_period(self._build_options(key, offline_run), self._seals[key])
+        except RecoveryFailed as error:
             return PeriodCheck(problems=(f"the retained period cannot be checked: {error}",))
         problems = list(result.problems)
         with suppress(ClientError):  # a listing cannot show that its oldest snapshots are missing
@@ -203,13 +211,13 @@ class RecoveryDrill:
             words.append("-recovery-keys")
         return PeriodCheck(tuple(result.periods), tuple(problems), shlex.join(words))
 
-    def _build_options(self, key: str, offline_run: OfflineRun) -> Any:
+    def _build_options(self, key: str, offline_run: OfflineRun) -> RecoveryOptions:
         def read_share_once(number: int, threshold: int) -> str:
             if number not in self._shares:
                 self._shares[number] = offline_run.read_share(number, threshold)
             return self._shares[number]
 
-        return self._offline.RecoveryOptions(
+        return RecoveryOptions(
             source=self.plan["source"],
             backup=self._archive.backup,
             environ=self._context.environment,

@@ -3,7 +3,6 @@
 import gc
 import sys
 from collections.abc import Callable
-from importlib import import_module
 from typing import Final
 
 from strongroom_client.common.durations import SECOND
@@ -13,6 +12,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import LOG_FLAGS, Flag
 from strongroom_node.config.options import DEV_LISTEN_ADDRESS, ServerOptions
+lazy from strongroom_node.server import start
 
 _DEV_SECTION: Final = "Dev Options"
 _IGNORED_FLAGS: Final = ("dev-cluster-json", "dev-ha", "dev-latency", "experiment")
@@ -58,7 +58,7 @@ def _run_server(context: Context) -> int:
             context.streams.print_stderr(f"WARNING! -{name} has no effect in this version.")
     gc.disable()  # needless collections took a fifth of the load time; `tuning.tune_interpreter` reenables the GC
     try:
-        return int(_import_server()(options))
+        return _import_server()(options)
     finally:
         gc.enable()
 
@@ -69,13 +69,12 @@ def _import_server() -> Callable[[ServerOptions], int]:
     if hides_rich:
         sys.modules["rich"] = None  # type: ignore[assignment]  # None is the documented way to fail an import
     try:
-        run: Callable[[ServerOptions], int] = import_module("strongroom_node.server.start").run
+        return start.run
     except ModuleNotFoundError as error:
         raise CommandFailed(f"The server cannot be started: {error.name} is missing.", 1) from error
     finally:
         if hides_rich:
             del sys.modules["rich"]
-    return run
 
 
 SERVER: Final = Command(

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Callable, Iterator
-from importlib import import_module
 from typing import Any, BinaryIO, Final
 
 from strongroom_client.errors import ClientError
@@ -16,6 +15,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine, track_upload
+lazy from strongroom_node.recovery.verification.offline import verify_file
 
 EXIT_BAD_SNAPSHOT: Final = 1
 EXIT_NOT_VERIFIED: Final = 2
@@ -67,10 +67,6 @@ def verify_on_server(context: Context, file: BinaryIO, progress: ProgressLine) -
 
 
 def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) -> dict[str, Any]:
-    try:
-        offline = import_module("strongroom_node.recovery.verification.offline")
-    except ImportError as error:
-        raise CommandFailed(f"The server is not installed here: {error.name} is missing.") from error
     phases: list[str] = []
 
     def show_phase(phase: str, fraction: float) -> None:
@@ -80,7 +76,7 @@ def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) ->
         progress.show_bar(phase, fraction)
 
     try:
-        verdict: dict[str, Any] = offline.verify_file(
+        return verify_file(
             file,
             config_paths=context.flags.get_list("config"),
             environ=context.environment,
@@ -91,7 +87,6 @@ def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) ->
         )
     except ValueError as error:
         raise CommandFailed(f"Error loading the configuration: {error}") from error
-    return verdict
 
 
 def create_share_reader(

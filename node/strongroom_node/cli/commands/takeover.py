@@ -1,10 +1,10 @@
 """`operator takeover`: convert the backup of a Vault or OpenBao cluster into the storage of a new cluster."""
 
-from typing import Any, Final
+from typing import Final
 
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands import consent
-from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
+from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun
 from strongroom_node.cli.commands.takeover_catch_up import send_snapshot
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
@@ -16,6 +16,8 @@ from strongroom_node.cli.formats.takeover import (
     describe_success,
     list_storage_warnings,
 )
+lazy from strongroom_node.takeover.errors import TakeoverFailed
+lazy from strongroom_node.takeover.run import TakeoverOptions, TakeoverResult, take_over
 
 _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "Starting mounts", "Writing")
 
@@ -53,10 +55,9 @@ def _run_catch_up(context: Context) -> int:
     return OK if data["applied"] else PENDING
 
 
-def _convert_backup(context: Context, accepted_omissions: set[str], offline_run: OfflineRun) -> Any:
-    run = import_server_module("strongroom_node.takeover.run")
+def _convert_backup(context: Context, accepted_omissions: set[str], offline_run: OfflineRun) -> TakeoverResult:
     flags = context.flags
-    options = run.TakeoverOptions(
+    options = TakeoverOptions(
         config_paths=flags.get_list("config"),
         environ=context.environment,
         read_share=offline_run.read_share,
@@ -68,8 +69,8 @@ def _convert_backup(context: Context, accepted_omissions: set[str], offline_run:
     )
     try:
         with offline_run.supervise():
-            return run.take_over(options)
-    except run.TakeoverFailed as error:
+            return take_over(options)
+    except TakeoverFailed as error:
         raise CommandFailed(f"Error taking over: {escape_controls(str(error))}", EXIT_FAILED) from error
 
 

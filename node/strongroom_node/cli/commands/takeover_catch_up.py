@@ -11,12 +11,15 @@ from typing import Any, BinaryIO, Final
 
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.sync_client import DryRun, iter_chunks
-from strongroom_node.cli.commands.offline_run import EXIT_FAILED, import_server_module
+from strongroom_node.cli.commands.offline_run import EXIT_FAILED
 from strongroom_node.cli.commands.snapshot import TRANSFER_TIMEOUT_SECONDS
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.progress import ProgressLine, format_seconds, track_upload
+lazy from strongroom_node.takeover.errors import TakeoverFailed
+lazy from strongroom_node.takeover.source import authenticate_snapshot
+lazy from strongroom_storage.process_memory import disable_core_dumps
 
 _UNKNOWN_OUTCOME: Final = (
     "The cluster applies a catch-up completely or not at all. `read sys/takeover` shows the Raft index of its data, and"
@@ -63,10 +66,10 @@ def send_snapshot(context: Context, accepted_omissions: Collection[str]) -> tupl
 
 
 def _authenticate_snapshot(context: Context, path: str) -> None:
-    source = import_server_module("strongroom_node.takeover.source")
+    disable_core_dumps()
     try:
-        source.authenticate_snapshot(path, context.flags.get_list("from-config"), context.environment)
-    except source.TakeoverFailed as error:
+        authenticate_snapshot(path, context.flags.get_list("from-config"), context.environment)
+    except TakeoverFailed as error:
         raise CommandFailed(f"Error catching up: {escape_controls(str(error))}", EXIT_FAILED) from error
 
 

@@ -4,7 +4,6 @@ import secrets
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 from datetime import datetime
-from importlib import import_module
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +22,7 @@ from strongroom_node.cli.new_cluster.hosts import Host
 from strongroom_node.cli.new_cluster.listener_ca import CARequest, stage_ca
 from strongroom_node.cli.new_cluster.seal_config import SealStanzas, join_stanzas, parse_seal_config
 from strongroom_node.cli.new_cluster.settings import PASSWORD_FILE, SEAL_FILE, ClusterSettings
+lazy from strongroom_node.auth.userpass.passwords import PASSWORD_BYTES_MAX, hash_password
 
 _SYSTEMD_FILES: Final = {
     "strongroom.service": PUBLIC,
@@ -105,15 +105,14 @@ class ClusterGenerator:
         if not self.seal.is_auto_unseal:
             raise UsageFailed("-initialize needs auto-unseal; specify -seal-config")
         if not self.settings.password_hash:
-            passwords = import_module("strongroom_node.auth.userpass.passwords")
             password = self._directory.stage_secret(PASSWORD_FILE, secrets.token_hex(16).encode())
             is_printable = password.decode(errors="surrogateescape").isprintable()
-            if not 0 < len(password) <= passwords.PASSWORD_BYTES_MAX or not is_printable:
+            if not 0 < len(password) <= PASSWORD_BYTES_MAX or not is_printable:
                 raise UsageFailed(
                     f"{self._directory.path / PASSWORD_FILE} must have 1 to 72 bytes of UTF-8, "
                     "and no line break or byte-order mark"
                 )
-            self.settings = replace(self.settings, password_hash=passwords.hash_password(password.decode()).decode())
+            self.settings = replace(self.settings, password_hash=hash_password(password.decode()).decode())
         return templates.render_initialize(_read_template("compose/config/initialize.hcl"), self.settings.password_hash)
 
     def _stage_node(self, node: Host, stanzas: list[str]) -> None:

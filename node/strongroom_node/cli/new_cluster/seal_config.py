@@ -2,12 +2,13 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from importlib import import_module
 from typing import NamedTuple
 
 from strongroom_node import hcl
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.new_cluster.directory import decode_text
+lazy from strongroom_node.config.report import ConfigInvalid
+lazy from strongroom_node.config.sources import ConfigSource
 
 
 class SealStanzas(NamedTuple):
@@ -47,13 +48,13 @@ def join_stanzas(parts: Sequence[str]) -> str:
 
 def _check_like_server(name: str, tree: hcl.ObjectValue, server_template: str) -> None:
     try:
-        load = import_module("strongroom_node.config.load")
+        from strongroom_node.config.load import merge_sources
     except ImportError:  # a laptop lacks the server; install.sh checks the configuration on the node
         return
-    sources = [load.ConfigSource("server.hcl", hcl.parse(server_template)), load.ConfigSource(name, tree)]
+    sources = [ConfigSource("server.hcl", hcl.parse(server_template)), ConfigSource(name, tree)]
     try:
-        notices = load.merge_sources(sources, {}).notices
-    except load.ConfigInvalid as error:
+        notices = merge_sources(sources, {}).notices
+    except ConfigInvalid as error:
         raise UsageFailed(str(error)) from None
     if problems := [str(notice) for notice in notices if f"{name}:" in str(notice)]:
         raise UsageFailed("; ".join(problems))
