@@ -4,6 +4,7 @@ from urllib.parse import urlsplit
 import pytest
 from cluster.database.conftest import DatabaseHarness, write
 from structlog.testing import capture_logs
+from support.harness.clusters.any_node import handle_any_node_update
 from support.harness.polling import wait_until
 
 from strongroom_cluster.database import connector, follower
@@ -74,6 +75,54 @@ async def test_deposed_leader_cannot_append_after_a_pause(harness: DatabaseHarne
     assert await confirmed is None
     await new.log.read_index()
     assert new.backend.get(b"late") is None
+
+
+async def test_deposed_leader_responds_to_an_encryption_only_from_the_current_state(
+    harness: DatabaseHarness, monkeypatch
+):
+    old = await harness.start("a")
+    await harness.leader()
+    new = await harness.start("b")
+    values = []
+
+    def read_new_key():
+        values.append(old.backend.get(b"k"))
+        monkeypatch.undo()
+        old.set_isolated(is_isolated=False)
+        return values[-1]
+
+    term, get_active_term = old.log.active_term, type(old.log).active_term.fget
+    old.set_isolated(is_isolated=True)
+    while not new.log.is_active:
+        await harness.sql("UPDATE {lead} SET renewed = renewed - interval '1' minute WHERE holder = 'a'")
+    await new.log.propose(write("k", b"v"))
+    # As if paused: the old leader has not noticed that its lease has expired.
+    monkeypatch.setattr(
+        type(old.log), "active_term", property(lambda log: term if log is old.log else get_active_term(log))
+    )
+    assert await handle_any_node_update(old, read_new_key) is not None
+    assert values[0] is None
+
+
+async def test_active_node_does_not_encrypt_with_an_older_state_than_a_standby(harness: DatabaseHarness, monkeypatch):
+    active = await harness.start("a")
+    await harness.leader()
+    standby = await harness.start("b")
+    is_committed, may_acknowledge = asyncio.Event(), asyncio.Event()
+
+    async def delay_acknowledgment(_session, operation):
+        result = await operation()
+        is_committed.set()
+        await may_acknowledge.wait()
+        return result
+
+    harness.wrap_operation(monkeypatch, "append", delay_acknowledgment)
+    proposal = active.log.propose(write("k", b"v"))
+    await is_committed.wait()
+    assert await handle_any_node_update(standby, lambda: standby.backend.get(b"k")) is not None
+    asyncio.get_running_loop().call_soon(may_acknowledge.set)
+    assert await handle_any_node_update(active, lambda: active.backend.get(b"k")) is not None
+    await proposal
 
 
 async def test_leadership_confirmation_fails_if_the_term_changes_during_the_query(

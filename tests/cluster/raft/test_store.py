@@ -7,6 +7,7 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
+from support.harness.clusters.any_node import handle_any_node_update
 from support.harness.faults.full_disk import FullDisk
 from support.harness.polling import TIMEOUT_SECONDS, wait_until
 from support.servers.server import free_port
@@ -432,6 +433,24 @@ async def test_partitioned_leader_is_replaced_and_catches_up(cluster):
     assert read(old, 9) is None
     old.set_isolated(is_isolated=False)
     await wait_until(lambda: read(old, 9) is not None)
+
+
+async def test_deposed_leader_responds_to_an_encryption_only_from_the_current_state(cluster, monkeypatch):
+    old = await start_cluster(cluster)
+    await fill(old, 1)
+    values = []
+
+    def read_new_key():
+        values.append(read(old, 1))
+        old.set_isolated(is_isolated=False)
+        monkeypatch.undo()
+        return values[-1]
+
+    monkeypatch.setattr(old.log, "_run_iteration", lambda: None)  # as if paused: it notices no lost quorum
+    old.set_isolated(is_isolated=True)
+    await fill(await cluster.leader([name for name, store in cluster.stores.items() if store is not old]), 1, start=1)
+    assert await handle_any_node_update(old, read_new_key) is not None
+    assert values[0] is None
 
 
 async def test_pipelined_increments_are_each_applied_once_across_a_leadership_transfer(cluster, monkeypatch):

@@ -127,18 +127,26 @@ def _shorten_leader_timeout(monkeypatch):
 # --- on the active node
 
 
-async def test_read_runs_concurrently_with_the_leadership_confirmation() -> None:
+READS = [("read", Where.DEFAULT), ("update", Where.ANY_NODE)]
+
+
+@pytest.mark.parametrize(("operation", "where"), READS)
+async def test_read_runs_concurrently_with_the_leadership_confirmation(operation, where) -> None:
     harness = ForwarderHarness(is_active=True)
-    await harness.request()
+    harness.where = where
+    await harness.request(operation)
     assert harness.events == ["prove", "run"]
     assert harness.last_request.index == 0
 
 
-async def test_read_waits_for_the_read_index_if_the_active_node_is_behind() -> None:
+@pytest.mark.parametrize(("operation", "where"), READS)
+async def test_read_waits_for_the_read_index_if_the_active_node_is_behind(operation, where) -> None:
     harness = ForwarderHarness(is_active=True)
     harness.is_behind = True
-    await harness.request()
+    harness.where = where
+    await harness.request(operation)
     assert harness.events == ["read index", "run"]
+    harness.where = Where.DEFAULT
     await harness.request("update")
     assert harness.events[2:] == ["run", "prove"]
 
@@ -557,10 +565,15 @@ async def test_update_on_a_deposed_node_is_retried_only_if_its_path_can_run_on_a
         request.declaration = Path("x", where=where)
         harness.active_term = 0
 
+    def reject_confirmation(_term):
+        return confirm_leadership(-1)
+
+    confirm_leadership = harness.confirm_leadership
+    harness.confirm_leadership = reject_confirmation
     harness.run = depose
     (result,) = await asyncio.gather(harness.request("update"), return_exceptions=True)
     assert isinstance(result, Unavailable) == (where is not Where.ANY_NODE)
-    assert harness.events == ["run", "prove", *(["read index", "run"] if where is Where.ANY_NODE else [])]
+    assert harness.events == (["prove", "run", "read index", "run"] if where is Where.ANY_NODE else ["run", "prove"])
 
 
 async def test_response_is_discarded_if_the_node_was_elected_again_during_the_request() -> None:
