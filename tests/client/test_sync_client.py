@@ -13,11 +13,11 @@ import pytest
 from support.fakes.vault import FakeVault, running_fake
 
 from strongroom_client.errors import APIError, ConnectionFailed, ResponseInvalid, SettingsInvalid
-from strongroom_client.request import format_curl_command
+from strongroom_client.request import DryRun, format_curl_command
 from strongroom_client.response import Response
 from strongroom_client.retry import compute_retry_delay
 from strongroom_client.settings import Settings, settings_from_environment
-from strongroom_client.sync_client import DryRun, SyncClient
+from strongroom_client.sync_client import SyncClient
 from strongroom_client.transports.endpoint import Endpoint, follow_redirect
 
 

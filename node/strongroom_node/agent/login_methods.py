@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from strongroom_client import auth
-from strongroom_client.auth.gcp_login import JWT_TTL_SECONDS_DEFAULT
 from strongroom_client.settings import Settings
 from strongroom_node.agent.config.schema import MethodConfig, VaultConfig
+lazy from strongroom_client.auth.gcp_login import JWT_TTL_SECONDS_DEFAULT
 
 _Builder = Callable[[Mapping[str, Any], str], auth.LoginMethod]
 

@@ -12,8 +12,8 @@ from strongroom_client.settings import redact_address
 from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import AgentPlan
+from strongroom_node.agent.runtime import FORWARDED_SIGNALS
 from strongroom_node.agent.service import Agent
-from strongroom_node.agent.supervisor import FORWARDED_SIGNALS
 from strongroom_node.process.notify import READY, STOPPING, build_reloading_message, notify
 from strongroom_node.process.pid_file import PidFile
 from strongroom_node.telemetry.log import ServerLog

@@ -2,11 +2,16 @@
 
 import asyncio
 import math
+import signal
 from dataclasses import dataclass
+from typing import Final
 
 from strongroom_client.common.clock import Clock, wait_for_event
 from strongroom_node.agent.config.schema import AgentConfig
 from strongroom_node.agent.metrics import AgentMetrics
+
+FORWARDED_SIGNALS: Final = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
+"""The signals that the agent passes to the child of `exec`, and ignores without one."""
 
 
 @dataclass(slots=True)

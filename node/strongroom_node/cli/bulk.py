@@ -16,10 +16,10 @@ from typing import Any, Final, NamedTuple, Self
 lazy from concurrent.futures import ThreadPoolExecutor  # takes 10 ms, which a small job would not regain
 
 from strongroom_client.errors import ClientError
-from strongroom_client.request import APPROVAL_HEADER, Query, Request
+from strongroom_client.request import APPROVAL_HEADER, DryRun, Query, Request
 from strongroom_client.response import Response
 from strongroom_client.retry import DELAY_SECONDS_MIN, compute_retry_delay
-from strongroom_client.sync_client import DryRun, SyncClient
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.context import Context, translate_errors
 from strongroom_node.cli.errors import CommandFailed, RequestsAbandoned
 lazy from strongroom_node.cli.pending_request import withdraw_request

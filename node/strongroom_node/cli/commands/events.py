@@ -15,7 +15,8 @@ from wsproto.connection import Connection, ConnectionType
 from wsproto.utilities import LocalProtocolError, generate_accept_token
 
 from strongroom_client.errors import APIError, ClientError, ConnectionFailed
-from strongroom_client.sync_client import DryRun, SyncClient
+from strongroom_client.request import DryRun
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed

@@ -8,7 +8,8 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from strongroom_client.errors import APIError, ClientError
-from strongroom_client.sync_client import DryRun, SyncClient
+from strongroom_client.request import DryRun
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK

@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from strongroom_client.common.paths import is_directory
 from strongroom_client.errors import ClientError
-from strongroom_client.sync_client import DryRun, SyncClient, iter_chunks
+from strongroom_client.request import DryRun
+from strongroom_client.sync_client import SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.kv_path import MOUNT, prepend_mount
 from strongroom_node.cli.commands.recover import BACKUP, escape_lines

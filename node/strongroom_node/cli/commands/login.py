@@ -4,8 +4,9 @@ from typing import Final
 
 from strongroom_client.environment import get_variable
 from strongroom_client.errors import ClientError
+from strongroom_client.request import DryRun
 from strongroom_client.response import ResponseEnvelope
-from strongroom_client.sync_client import DryRun, SyncClient
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands import login_mfa
 from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed

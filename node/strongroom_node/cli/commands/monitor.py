@@ -3,7 +3,8 @@
 from typing import Final
 
 from strongroom_client.errors import ClientError, ResponseInvalid
-from strongroom_client.sync_client import DryRun, iter_chunks
+from strongroom_client.request import DryRun
+from strongroom_client.sync_client import iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed

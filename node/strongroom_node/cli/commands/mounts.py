@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from strongroom_client.common.durations import SECOND, format_duration
 from strongroom_client.errors import ClientError
+from strongroom_client.request import DryRun
 from strongroom_client.response import Body
-from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import Flag

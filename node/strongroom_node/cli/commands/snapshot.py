@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from strongroom_client.common.files import sync_directory
 from strongroom_client.errors import UNKNOWN_NAMESPACE, APIError, ClientError, ResponseInvalid
-from strongroom_client.request import WARNING_HEADER
-from strongroom_client.sync_client import DryRun, iter_chunks
+from strongroom_client.request import WARNING_HEADER, DryRun
+from strongroom_client.sync_client import iter_chunks
 from strongroom_node.cli.backups.archive import CorruptArchive, SnapshotArchive, read_archive, read_meta
 from strongroom_node.cli.backups.archive_keys import KeyCounter
 from strongroom_node.cli.command import UNLIMITED, Command

@@ -10,7 +10,8 @@ from tempfile import TemporaryFile
 from typing import Any, BinaryIO, Final
 
 from strongroom_client.errors import APIError, ClientError
-from strongroom_client.sync_client import DryRun, iter_chunks
+from strongroom_client.request import DryRun
+from strongroom_client.sync_client import iter_chunks
 from strongroom_node.cli.commands.offline_run import EXIT_FAILED
 from strongroom_node.cli.commands.snapshot import TRANSFER_TIMEOUT_SECONDS
 from strongroom_node.cli.context import Context
