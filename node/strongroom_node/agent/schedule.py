@@ -17,6 +17,11 @@ from strongroom_node.agent.template_source import LoadedTemplate
 
 DEFAULT_WAIT: Final = Wait(0.1, 0.5)
 """The default debounce: simultaneous changes are written together, and constant changes cannot delay a file forever."""
+DEBOUNCE_DEPENDENCIES_MAX: Final = 500
+"""The size of a template above which its default debounce grows in proportion.
+
+An evaluation takes up to 0.1 ms for each dependency, so constant changes then cost at most a tenth of a core.
+"""
 INCOMPLETE_WAIT: Final = Wait(0.25, 5.0)
 """The debounce of a template that still lacks other values. The minimum exceeds a distant server's round trip.
 
@@ -113,9 +118,9 @@ class Burst:
     first_change_at: float
     last_change_at: float
 
-    def compute_deadline(self, wait: Wait) -> float:
+    def compute_deadline(self, wait: Wait, scale: float = 1.0) -> float:
         """Return when to act: after `wait.min` without a change, but at most `wait.max` after the first."""
-        return min(self.last_change_at + wait.min, self.first_change_at + wait.max)
+        return min(self.last_change_at + wait.min * scale, self.first_change_at + wait.max * scale)
 
     def merge(self, other: Burst) -> Burst:
         """Return the burst that has the changes of both."""
@@ -160,6 +165,11 @@ class TemplateJob:
         """The template's destination, or the name of its variable."""
         return self.loaded_template.config.name
 
+    @property
+    def debounce_scale(self) -> float:
+        """The factor by which the template's size lengthens the default debounce. The first output is not delayed."""
+        return 1.0 if self.delivered is None else max(1.0, len(self.dependencies) / DEBOUNCE_DEPENDENCIES_MAX)
+
 
 class _DeadlineQueue:
     """Jobs by deadline. Unlike a heap, it retains nothing of a deadline that was replaced."""
@@ -198,7 +208,8 @@ class RenderSchedule:
 
     An evaluation takes time in proportion to the template's dependencies, so one for each arriving value would be
     quadratic. A change is therefore evaluated at once only if it starts a series, or supplies the last missing value.
-    Other changes are debounced. For the same reason, no method visits unaffected templates.
+    Other changes are debounced, for longer in a large template, because changing all its values also takes longer. For
+    the same reason, no method visits unaffected templates.
 
     Templates without `wait` share one debounce period, so that a certificate and its key are written together and their
     command runs once. With `ignores_wait`, all templates do.
@@ -211,6 +222,7 @@ class RenderSchedule:
         self._deliveries = _DeadlineQueue()
         self._shared_jobs: set[TemplateJob] = set()
         self._shared_burst: Burst | None = None
+        self._shared_scale = 1.0
 
     @property
     def next_deadline(self) -> float:
@@ -221,7 +233,8 @@ class RenderSchedule:
 
     @property
     def _shared_deadline(self) -> float:
-        return math.inf if self._shared_burst is None else self._shared_burst.compute_deadline(DEFAULT_WAIT)
+        burst = self._shared_burst
+        return math.inf if burst is None else burst.compute_deadline(DEFAULT_WAIT, self._shared_scale)
 
     def request_evaluation(self, job: TemplateJob, now: float) -> None:
         """Have a new or edited template evaluated at once."""
@@ -230,7 +243,8 @@ class RenderSchedule:
 
     def record_change(self, job: TemplateJob, dependency: Dependency, now: float) -> None:
         """Schedule an evaluation, because one of the template's dependencies has a new value."""
-        is_urgent = job.result is not None and job.burst is None and now >= job.evaluated_at + DEFAULT_WAIT.min
+        scale = job.debounce_scale
+        is_urgent = job.result is not None and job.burst is None and now >= job.evaluated_at + DEFAULT_WAIT.min * scale
         if dependency in job.missing:
             # A folder's values can arrive over many evaluations, which must not count as a longer chain.
             job.discovery_round = min(job.discovery_round, job.missing.pop(dependency))
@@ -239,8 +253,10 @@ class RenderSchedule:
             self.request_evaluation(job, now)
             return
         job.unevaluated_changes = extend_burst(job.unevaluated_changes, now)
-        wait = INCOMPLETE_WAIT if job.missing else DEFAULT_WAIT
-        self._evaluations.schedule(job, job.unevaluated_changes.compute_deadline(wait))
+        if job.missing:
+            self._evaluations.schedule(job, job.unevaluated_changes.compute_deadline(INCOMPLETE_WAIT))
+        else:
+            self._evaluations.schedule(job, job.unevaluated_changes.compute_deadline(DEFAULT_WAIT, scale))
         if job.result is not None:
             job.burst = extend_burst(job.burst, now)
             self.schedule_delivery(job)
@@ -263,6 +279,7 @@ class RenderSchedule:
         if job.burst is None:
             self._deliveries.schedule(job, job.rewrite_at)
         elif wait is None or self._ignores_wait:
+            self._shared_scale = max(job.debounce_scale, self._shared_scale if self._shared_jobs else 1.0)
             self._shared_jobs.add(job)
             self._shared_burst = job.burst.merge(self._shared_burst or job.burst)
         else:

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 from support.harness.clocks import ManualClock
 
-from strongroom_node.agent import renderer
+from strongroom_node.agent import renderer, schedule
 from strongroom_node.agent.config.schema import AgentConfig, TemplateConfig, Wait
 from strongroom_node.agent.metrics import AgentMetrics
 from strongroom_node.agent.runtime import Runtime
@@ -128,6 +128,18 @@ async def test_long_series_of_changes_is_evaluated_once_for_each_write(loop):
     for number in range(27):
         await loop.supply("s0", str(number), 0.06)
     assert (loop.evaluations["out"], len(loop.writes)) == (3 + 1 + 3, 1 + 3)
+
+
+async def test_large_template_is_debounced_in_proportion_to_its_size(loop, monkeypatch):
+    monkeypatch.setattr(schedule, "DEBOUNCE_DEPENDENCIES_MAX", 2)
+    await render_folder(loop, other='{{ file "a" }}')
+    await loop.advance(10)
+    for name in NAMES:
+        await loop.supply(name, "b", 0.2)
+    await loop.advance(1)
+    assert (loop.evaluations["out"], loop.writes) == (3 + 2, [("out", "a" * 20), ("out", "b" * 20)])
+    await loop.supply("a", "1", DEFAULT_WAIT.min)
+    assert loop.writes[-1] == ("other", "1")
 
 
 @pytest.mark.parametrize("wait", [None, Wait(0.1, 0.2)])
