@@ -20,6 +20,7 @@ PROGRAMS = {
     "handback": "benchmarks.macro.handback",
     "instructions": "benchmarks.macro.instructions",
     "jobs": "benchmarks.jobs.run",
+    "memory": "benchmarks.macro.memory",
     "micro": "benchmarks.micro.run",
     "inline-auth": "benchmarks.macro.inline_auth",
     "overload": "benchmarks.macro.overload",

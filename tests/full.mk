@@ -54,17 +54,26 @@ CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/cer
   tests/node/sdk/crypto/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py \
   tests/node/server/diagnosis/test_key_exchange.py
 
-# The packaged interpreter and libraries, with the test tools added, and the checkout in place of Strongroom's wheel.
+# The packaged interpreter and libraries, with the test tools added. The core tests run on Strongroom's packaged bytecode.
+# `make test` runs on the checkout, because some of its tests read the source tree.
 PACKAGED := $(VENV)/packaged
+UNPACK := tar -xzf $(PACKAGED)/package.tar.gz -C $(PACKAGED) --strip-components=1
 
 .PHONY: full-packaged
 full-packaged: $(READY) ## Run `make test`, or with CORE_ONLY=1 the core tests, on the Python and the libraries of `make package` (needs micromamba)
 	@rm -rf $(PACKAGED) && mkdir $(PACKAGED)
 	@tarball=$$(PYTHONPATH=tests $(BIN)/python -c 'from support.servers.package import *; print(build_package("tarball"))' | tail -1); \
-	  tar -xzf "$$tarball" -C $(PACKAGED) --strip-components=1
+	  ln -s "$$tarball" $(PACKAGED)/package.tar.gz
+	@$(UNPACK)
 	@ln -s python3 $(PACKAGED)/bin/python
 	@PIP_ROOT_USER_ACTION=ignore PATH="$(abspath $(PACKAGED))/bin:$$PATH" $(MAKE) install VENV=$(PACKAGED)
-	@$(if $(CORE_ONLY),$(PACKAGED)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS),$(MAKE) test VENV=$(PACKAGED))
+ifdef CORE_ONLY
+	@$(UNPACK) --wildcards '*/site-packages/strongroom_*'
+	@$(PACKAGED)/bin/python -c 'import strongroom_node; assert not strongroom_node.__doc__, "the bytecode is not stripped"'
+	@$(PACKAGED)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS)
+else
+	@$(MAKE) test VENV=$(PACKAGED)
+endif
 
 # The environment is created again for each run. The second installation lifts the limits that only a test tool sets,
 # and the third our own upper bounds.

@@ -5,6 +5,7 @@ import re
 import subprocess
 
 import pytest
+from support.harness.clients import template_signatures
 from support.harness.manual import PROJECT, read_steps
 from support.servers.hosts.network import running_network
 from support.servers.package import build_package, build_packages
@@ -182,6 +183,13 @@ def test_sbom_lists_the_installed_versions_which_are_locked_and_have_licenses(tr
     assert listed.issuperset(subprocess.check_output([tree / "python", "-c", script], text=True).split())
     licensed = {path.parent.name.lower().replace("_", "-") for path in tree.glob("licenses/*/*")}
     assert licensed == {"strongroom", *(component["name"] for component in components)}
+
+
+def test_template_functions_have_the_same_signatures_in_the_stripped_bytecode(tree):
+    script = "from strongroom_storage.listing import __doc__; assert not __doc__"
+    subprocess.run([tree / "python", "-c", script], check=True)
+    output = subprocess.check_output([tree / "python", template_signatures.__file__], text=True)
+    assert output.splitlines() == template_signatures.SIGNATURES
 
 
 def test_notice_has_a_license_of_each_library_inside_a_wheel(tree):

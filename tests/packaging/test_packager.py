@@ -1,14 +1,53 @@
 """The checks and the SBOM of `make package`. tests/deploy/test_package.py installs its results."""
 
+import inspect
 import json
 import subprocess
+from pathlib import Path
 
 import pytest
+from support.harness.clients.template_signatures import FUNCTIONS
 
+from packager.bytecode import compile_module, is_template_module
 from packager.commands import FILES, require_programs
 from packager.conda import read_lock, select_locked_records
 from packager.sbom import build_sbom
 from packager.tree import write_system_files
+
+MODULE = b'''"""Module."""
+LIMIT: int = 1
+class Record:
+    size: int = 2
+    if LIMIT:
+        name: str = ""
+    async def read(self, /, key: str, *rest: int, flag: bool = True, **more: str) -> int:
+        """Method."""
+'''
+
+
+@pytest.mark.parametrize(
+    ("path", "has_docstrings", "has_annotations"),
+    [
+        ("site-packages/strongroom_node/core/a.py", False, False),
+        ("site-packages/strongroom_node/agent/template/a.py", False, True),
+        ("site-packages/aiohttp/a.py", True, True),
+        ("asyncio/a.py", False, True),
+    ],
+)
+def test_bytecode_keeps_the_annotations_of_classes_and_the_line_numbers(path, has_docstrings, has_annotations):
+    module = {}
+    exec(compile_module(MODULE, f"lib/python/{path}"), module)
+    record = module["Record"]
+    assert record.__annotations__ == {"size": int, "name": str}
+    assert (module["LIMIT"], record.read.__code__.co_firstlineno) == (1, 7)
+    assert bool(module["__doc__"]) == bool(record.read.__doc__) == has_docstrings
+    assert ("__annotate__" in module) == bool(record.read.__annotations__) == has_annotations
+
+
+def test_every_annotated_template_function_is_in_a_module_that_keeps_its_annotations():
+    functions = (inspect.unwrap(function) for _, function in FUNCTIONS)
+    files = {inspect.getfile(function) for function in functions if getattr(function, "__annotations__", None)}
+    assert not {file for file in files if not is_template_module(Path(file).read_bytes(), file)}
 
 
 def test_each_missing_build_tool_is_named_with_a_way_to_install_it(monkeypatch, tmp_path):

@@ -39,6 +39,12 @@ IMPORTERS_BY_NAME = {
     "node/strongroom_node/identity/mfa/services/__init__.py",
     "node/strongroom_node/sdk/concurrency/loading.py",
 }
+ANNOTATION_READERS = {
+    "node/strongroom_node/gotemplate/signatures.py",  # of template functions, which keep theirs
+    "node/strongroom_node/sdk/kubernetes/documents.py",  # of classes
+    "node/strongroom_node/sdk/parsing/protobuf_codec.py",  # of classes
+    "node/strongroom_node/workers/messages.py",  # of a class
+}
 UNTESTED = Path(__file__).with_name("untested.txt")
 
 
@@ -104,6 +110,9 @@ def test_no_module_imports_pickle() -> None:
         source = path.read_text()
         if not any(name in source for name in forbidden):
             continue
+        if shown(path) == "packager/bytecode.py":  # it writes the .pyc files of a package
+            assert set(re.findall(r"marshal\.\w+", source)) == {"marshal.dumps"}
+            continue
         for node in ast.walk(ast.parse(source)):
             names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
             names += [node.module or ""] if isinstance(node, ast.ImportFrom) else []
@@ -120,6 +129,15 @@ def test_only_registries_import_by_name() -> None:
         if path.name != "registry.py" and re.search(r"\b(import_module|__import__|resolve_name)\b", path.read_text())
     }
     assert importers == IMPORTERS_BY_NAME
+
+
+def test_no_module_reads_what_the_packaged_bytecode_lacks() -> None:
+    """`packager/bytecode.py` drops docstrings, and the annotations of functions and globals."""
+    readers = re.compile(
+        r"__doc__|__annotat|annotationlib|get_annotations|get_type_hints|singledispatch|import inspect$|from inspect ",
+        re.MULTILINE,
+    )
+    assert {shown(path) for _, path in modules() if readers.search(path.read_text())} == ANNOTATION_READERS
 
 
 def test_except_clauses_around_json_decoding_catch_more_than_msgspec_errors() -> None:
