@@ -41,6 +41,7 @@ class ReadOnlyLog:
     is_waiting_for_disk = False
     is_blocked_by_full_disk = False
     is_behind = False
+    is_sole_leader = False
 
     def __init__(
         self,

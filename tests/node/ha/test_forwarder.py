@@ -39,6 +39,7 @@ class ForwarderHarness:
         self.is_cut_off = False
         self.is_blocked_by_full_disk = False
         self.is_behind = False
+        self.is_sole_leader = False
         self.store_generation = 0
         self.events: list[str] = []
         self.where = Where.DEFAULT
