@@ -28,6 +28,7 @@ import { h, redraw } from "./render.js";
 import { currentNamespace, currentRoute, link } from "./router.js";
 import { isSealed, refreshSeal, session, watchPage } from "./session.js";
 import { recordVisit } from "./shortlist.js";
+import { repeat } from "./timers.js";
 
 const PLACEHOLDER_DELAY_MS = 150; // a faster page replaces the previous one without a flash
 
@@ -43,19 +44,7 @@ function createContext(signal, route = currentRoute()) {
 		/** Functions that return a question while leaving would lose something else (see shown_once.js). */
 		questions: [],
 		/** Run `task` repeatedly while the page is open and visible. The task handles its own errors. */
-		every(intervalMs, task) {
-			setTimeout(async () => {
-				if (signal.aborted) return;
-				try {
-					if (!document.hidden) await task();
-				} catch (error) {
-					if (!signal.aborted) throw error;
-				} finally {
-					redraw();
-					context.every(intervalMs, task);
-				}
-			}, intervalMs);
-		},
+		every: (intervalMs, task) => repeat(signal, intervalMs, task),
 	};
 	return context;
 }

@@ -1,7 +1,8 @@
 // The approvals inbox: the requests that wait for the caller, and those that the caller has sent.
 
 import { Factors, PENDING } from "../../components/approval.js";
-import { Badge, Button, Notice } from "../../components/basics.js";
+import { Badge, Button } from "../../components/basics.js";
+import { watchStatus } from "../../components/live_status.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { reportErrors } from "../../components/status.js";
 import { h } from "../../render.js";
@@ -12,17 +13,14 @@ const POLL_INTERVAL_MS = 5000;
 const STATES = { approved: ["ok", "Approved"], denied: ["danger", "Denied"], pending: ["", "Waiting for others"] };
 
 export default async function openApprovals(page) {
-	const state = { requests: await loadRequests(page.signal), problem: "" };
-	const refresh = () =>
-		loadRequests(page.signal).then(
-			(requests) => Object.assign(state, { requests, problem: "" }),
-			(error) => (state.problem = error.message),
-		);
-	page.every(POLL_INTERVAL_MS, refresh);
+	const state = { requests: [] };
+	const load = async () => (state.requests = await loadRequests(page.signal));
+	const live = watchStatus(page.signal, load, () => POLL_INTERVAL_MS);
+	await live.start();
 	function List(title, requests) {
 		const cards = requests
 			.toSorted((a, b) => Date.parse(a.creation_time) - Date.parse(b.creation_time))
-			.map((request) => RequestCard(request, refresh));
+			.map((request) => RequestCard(request, live.refresh));
 		return cards.length > 0 && Section({ title }, h("ul", { class: "stack tight", "aria-label": title }, cards));
 	}
 	return () => {
@@ -34,16 +32,17 @@ export default async function openApprovals(page) {
 				summary: "Requests in this namespace that run only after other people approve them.",
 				requests: () => [{ method: "GET", path: PENDING, cli: ["approval", "list"] }],
 			},
-			state.problem && Notice("warning", `This list is out of date. ${state.problem}`),
-			!state.requests.length &&
-				Empty({
-					icon: "ok",
-					title: "Nothing waits for you",
-					text: "A request appears here if a policy's control group names one of your groups.",
-				}),
-			List("Waiting for you", waiting),
-			List("Your requests", own),
-			List("Decided", decided),
+			live.view(
+				!state.requests.length &&
+					Empty({
+						icon: "ok",
+						title: "Nothing waits for you",
+						text: "A request appears here if a policy's control group names one of your groups.",
+					}),
+				List("Waiting for you", waiting),
+				List("Your requests", own),
+				List("Decided", decided),
+			),
 		);
 	};
 }

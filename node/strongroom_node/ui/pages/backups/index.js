@@ -2,7 +2,7 @@
 
 import { list, loadCapabilities, PREVIEW, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
-import { Notice } from "../../components/basics.js";
+import { POLL_INTERVAL_MS, watchStatus } from "../../components/live_status.js";
 import { Empty, Page } from "../../components/page.js";
 import { formatRule } from "../../copy_as.js";
 import { loadNodeNames } from "../../node_names.js";
@@ -16,13 +16,12 @@ import { AddButton, CONFIG, isPending, NEW_SCHEDULE, Schedules, STATUS } from ".
 import { createFileSection, DRY_RUN, FORCE, SNAPSHOT, VERIFY } from "./snapshot_file.js";
 
 const TITLE = "Backups and drills";
-const POLL_INTERVAL_MS = 10_000; // every poll adds entries to the audit log
 const PENDING_INTERVAL_MS = 1000; // while a snapshot is being saved or verified
 
 // `Recovery` shows it beside its schedule, also when a poll finds it.
 const RETENTION_WARNING = /^expired backups were not deleted.*/s;
 
-async function load(signal, options = {}) {
+async function load(signal, options) {
 	const { keys } = await list(CONFIG, {}, signal, options);
 	const can = await loadCapabilities([
 		...[DRILL, DRILL_KEY, RECOVERY_DRILL, MARKER, SNAPSHOT, VERIFY, FORCE, DRY_RUN, REPORT, NEW_SCHEDULE],
@@ -42,7 +41,7 @@ async function load(signal, options = {}) {
 		})),
 	]);
 	await loadNodeNames(Object.keys(drill?.api_addresses ?? {}));
-	return { can, leader, drill, recoveryDrill, seals, schedules, error: null };
+	return { can, leader, drill, recoveryDrill, seals, schedules };
 }
 
 const formatReadRule = (path) => formatRule(path, ["read", "sudo"]);
@@ -81,22 +80,21 @@ export default async function openBackups(page) {
 			"copy its directory. “strongroom operator migrate” moves that data to raft, which also works on one node.";
 		return () => Page({ title: TITLE }, Empty({ icon: "archive", title: "This storage has no snapshots", text }));
 	}
-	const state = {
-		...(await load(page.signal)),
-		restoreReport: null,
-		loadedAt: Date.now(),
-		refresh: async () =>
-			Object.assign(state, await load(page.signal, PREVIEW).catch((error) => ({ error })), { loadedAt: Date.now() }),
-	};
+	function getIntervalMs() {
+		if (drills?.isRunning()) return Infinity;
+		return state.schedules.some(isPending) ? PENDING_INTERVAL_MS : POLL_INTERVAL_MS;
+	}
+	const loadState = async (options) => Object.assign(state, await load(page.signal, options));
+	const live = watchStatus(page.signal, loadState, getIntervalMs);
+	/** @type {any} */
+	const state = { restoreReport: null, live, refresh: live.refresh };
+	let drills = null;
+	await live.start();
 	// It can have many paths, so it is not polled. An active node of the previous release has none.
 	if (state.can(REPORT, "read")) state.restoreReport = await read(REPORT, {}, page.signal, PREVIEW).catch(() => null);
 	const files = createFileSection(state, page.signal);
 	const BackUpButton = createBackUpButton(state, files.saveAndVerify, page.signal);
-	const drills = createDrillSection(state, page);
-	page.every(PENDING_INTERVAL_MS, () => {
-		const isDue = state.schedules.some(isPending) || Date.now() - state.loadedAt >= POLL_INTERVAL_MS;
-		return isDue && !drills.isRunning() && state.refresh();
-	});
+	drills = createDrillSection(state, page);
 	return () =>
 		Page(
 			{
@@ -104,9 +102,7 @@ export default async function openBackups(page) {
 				requests: () => listRequests(state),
 				actions: [BackUpButton(), state.schedules.length > 0 && AddButton(state)],
 			},
-			state.error && Notice("danger", `This page is out of date: ${state.error.message}`),
-			Schedules(state),
-			Recovery(state),
+			live.view(Schedules(state), Recovery(state)),
 			files.view(),
 			state.restoreReport && LatestRestore(state.restoreReport),
 			state.drill && drills.view(),

@@ -18,7 +18,7 @@ async function updateArchives(state, signal) {
 	const { index } = (await write(MARKER)).data;
 	const names = listArchives(state).map(({ name }) => name);
 	const findStatus = (name) => listArchives(state).find((schedule) => schedule.name === name)?.status;
-	const isDone = (status) => !state.error && status?.archived_index >= index && isRecoverable(status);
+	const isDone = (status) => !state.live.error && status?.archived_index >= index && isRecoverable(status);
 	const deadline = Date.now() + WAIT_MS;
 	let behind = names;
 	while (behind.length && Date.now() < deadline) {

@@ -1,17 +1,16 @@
 // The external stores that a secret is synced to.
 
-import { loadCapabilities, PREVIEW, send, write } from "../../api.js";
+import { loadCapabilities, send, write } from "../../api.js";
 import { Button, Field, Options } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
+import { watchStatus } from "../../components/live_status.js";
 import { Empty, Page, Time } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
-import { h, redraw } from "../../render.js";
-import { DESTINATIONS, isRetriable, listDestinations, STORES, Status } from "../sync/stores.js";
+import { h } from "../../render.js";
+import { DESTINATIONS, findPollIntervalMs, isRetriable, listDestinations, STORES, Status } from "../sync/stores.js";
 import { describeHeader } from "./secret.js";
 import { loadPermissions, SYNC_STATUS_PATH } from "./store.js";
-
-const POLL_INTERVAL_MS = 2000;
 
 const formatPath = ({ type, name }, action) => `${DESTINATIONS}${type}/${name}/associations/${action}`;
 const formatDestination = ({ type, name }) => `${name} (${STORES[type] ?? type})`;
@@ -23,22 +22,17 @@ export async function openSync(page, secret) {
 	const fields = { mount: secret.mount.path.slice(0, -1), secret_name: secret.name };
 	const request = { label: "Read the status", method: "GET", path: SYNC_STATUS_PATH, query: fields };
 	let rows = [];
-	async function refresh(options = {}) {
+	async function load(options) {
 		rows = Object.values(
 			(await send({ ...request, ...options, signal: page.signal }))?.data.associated_destinations ?? {},
 		);
-		redraw();
 	}
-	const [may, destinations] = await Promise.all([loadPermissions(secret), listPermittedDestinations(), refresh()]);
+	const live = watchStatus(page.signal, load, () => findPollIntervalMs(rows));
+	const [may, destinations] = await Promise.all([loadPermissions(secret), listPermittedDestinations(), live.start()]);
 	const can = await loadCapabilities(
 		[...destinations, ...rows].flatMap((row) => [formatPath(row, "set"), formatPath(row, "remove")]),
 	);
-	// After a failure the last status stays, and the next poll tries again.
-	page.every(
-		POLL_INTERVAL_MS,
-		() => rows.some((row) => row.sync_status === "PENDING") && refresh(PREVIEW).catch(() => {}),
-	);
-	const change = (destination, action) => write(formatPath(destination, action), fields).then(() => refresh());
+	const change = (destination, action) => write(formatPath(destination, action), fields).then(live.refresh);
 	const canSet = (destination) => may.read && can(formatPath(destination, "set"), "update");
 	const listUnused = () =>
 		destinations.filter((row) => canSet(row) && !rows.some(({ type, name }) => type === row.type && name === row.name));
@@ -102,8 +96,10 @@ export async function openSync(page, secret) {
 	return () =>
 		Page(
 			{ ...describeHeader(secret, may, "sync"), actions: Add(), requests: () => [request] },
-			rows.length
-				? Table({ label: "Destinations", columns, rows })
-				: Empty({ icon: "cloud", title: "This secret is not synced", text }),
+			live.view(
+				rows.length
+					? Table({ label: "Destinations", columns, rows })
+					: Empty({ icon: "cloud", title: "This secret is not synced", text }),
+			),
 		);
 }

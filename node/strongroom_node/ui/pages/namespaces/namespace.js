@@ -1,11 +1,12 @@
 // One child namespace: its usage and limits, and the actions that lock and delete it.
 
-import { list, loadCapabilities, PREVIEW, read, write } from "../../api.js";
+import { list, loadCapabilities, read, write } from "../../api.js";
 import { refreshNamespaces } from "../../catalog.js";
 import { Button, Muted, Notice } from "../../components/basics.js";
 import { confirmDeletion } from "../../components/deletion.js";
 import { confirmAction } from "../../components/dialog.js";
 import { TextField } from "../../components/job_form.js";
+import { watchStatus } from "../../components/live_status.js";
 import { Empty, Page, Section, splitCrumbs } from "../../components/page.js";
 import { SecretValue } from "../../components/secret_value.js";
 import { createShownOnce } from "../../components/shown_once.js";
@@ -113,14 +114,14 @@ export async function openNamespace(page, name) {
 	const path = NAMESPACES + name;
 	const can = await loadCapabilities([path, USAGE, LIMITS + name, LOCK + name, UNLOCK + name]);
 	// A token that may only list namespaces gets the same record from the listing.
-	const load = async (options = {}) =>
+	const load = async (options) =>
 		can(path, "read")
 			? read(path, {}, page.signal, options)
 			: (await list(NAMESPACES, {}, page.signal, options)).key_info[`${name}/`];
-	const [record, usage] = await Promise.all([load(), can(USAGE, "list") ? loadUsage(name, page.signal) : null]);
-	const state = { name, can, record, usage, unlockKey: "", once: createShownOnce(page) };
-	const refresh = async () => (state.record = await load(PREVIEW).catch(() => state.record));
-	page.every(POLL_INTERVAL_MS, () => state.record?.tainted && refresh());
+	const state = { name, can, record: null, usage: null, unlockKey: "", once: createShownOnce(page) };
+	const getIntervalMs = () => (state.record?.tainted ? POLL_INTERVAL_MS : Infinity);
+	const live = watchStatus(page.signal, async (options) => (state.record = await load(options)), getIntervalMs);
+	[state.usage] = await Promise.all([can(USAGE, "list") ? loadUsage(name, page.signal) : null, live.start()]);
 	const requests = () => [
 		{ label: "Read the namespace", method: "GET", path },
 		{ label: "Set a limit", method: "POST", path: LIMITS + name, body: { max_leases: state.usage?.max_leases ?? 0 } },
@@ -131,7 +132,7 @@ export async function openNamespace(page, name) {
 		state.record
 			? Page(
 					{ ...header, badge: State(state.record), actions: Actions(state), requests },
-					state.record.tainted && Deletion(state.record),
+					state.record.tainted && live.view(Deletion(state.record)),
 					state.unlockKey && [
 						state.once.view(),
 						Properties([["Unlock key", SecretValue("unlock key", state.unlockKey)]]),

@@ -3,6 +3,7 @@
 import { loadCapabilities, PREVIEW, read, write } from "../../api.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
+import { watchStatus } from "../../components/live_status.js";
 import { NodeLink } from "../../components/node_link.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Table } from "../../components/table.js";
@@ -26,15 +27,10 @@ const REQUESTS = [
 ];
 
 async function loadStatus(state, signal) {
-	try {
-		const status = await readStatus(signal);
-		if (state.status && (status.mode === "secondary") !== (state.status.mode === "secondary")) return switchScreen();
-		const history = [...state.history, { time: Date.now(), index: status.last_wal }].slice(-HISTORY_POLLS_MAX);
-		Object.assign(state, { status, history: status.mode === "primary" ? history : [], error: null });
-	} catch (error) {
-		if (!state.status) throw error;
-		state.error = error;
-	}
+	const status = await readStatus(signal);
+	if (state.status && (status.mode === "secondary") !== (state.status.mode === "secondary")) return switchScreen();
+	const history = [...state.history, { time: Date.now(), index: status.last_wal }].slice(-HISTORY_POLLS_MAX);
+	Object.assign(state, { status, history: status.mode === "primary" ? history : [] });
 }
 
 const canTakeOver = ({ history }, link) =>
@@ -113,22 +109,25 @@ function NoSecondaries(state, addButton) {
 
 export default async function openSites(page) {
 	const can = await loadCapabilities([...ACTIONS, "secondary/enable", "lost"].map((path) => DR + path));
+	const live = watchStatus(
+		page.signal,
+		() => loadStatus(state, page.signal),
+		() => POLL_INTERVAL_MS,
+	);
 	const state = {
 		status: null,
 		history: [],
 		report: null,
-		error: null,
 		canFollow: await isClustered(), // a single node's storage cannot install a full copy
 		allows: (path) => can(DR + path, "update", "sudo"),
-		refresh: () => loadStatus(state, page.signal),
+		refresh: live.refresh,
 	};
 	async function loadReport(options = {}) {
 		if (state.status.timeline > 1 && !state.report?.exact && can(`${DR}lost`, "read"))
 			state.report = await read(`${DR}lost`, {}, page.signal, options).catch(() => state.report);
 	}
-	await state.refresh();
+	await live.start();
 	await loadReport();
-	page.every(POLL_INTERVAL_MS, state.refresh);
 	page.every(REPORT_INTERVAL_MS, () => loadReport(PREVIEW));
 	const activation = createActivation(state, page);
 	const SecondaryPanel = createSecondaryPanel(switchScreen);
@@ -143,14 +142,15 @@ export default async function openSites(page) {
 				requests: () => REQUESTS,
 				actions: secondaries?.length > 0 && addButton,
 			},
-			state.error && Notice("danger", `This page is out of date: ${state.error.message}`),
-			activation.view(),
-			mode === "secondary"
-				? SecondaryPanel(state.status)
-				: secondaries?.length
-					? Secondaries(state)
-					: NoSecondaries(state, addButton),
-			mode !== "disabled" && state.report && LossReport(state.report),
+			live.view(
+				activation.view(),
+				mode === "secondary"
+					? SecondaryPanel(state.status)
+					: secondaries?.length
+						? Secondaries(state)
+						: NoSecondaries(state, addButton),
+				mode !== "disabled" && state.report && LossReport(state.report),
+			),
 		);
 	};
 }

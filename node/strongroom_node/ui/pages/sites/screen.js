@@ -1,9 +1,10 @@
 // What a secondary site shows in place of the login.
 
-import { Button, Notice, Standalone } from "../../components/basics.js";
+import { Button, Standalone } from "../../components/basics.js";
 import { closeDialog, DialogLayer } from "../../components/dialog.js";
+import { watchStatus } from "../../components/live_status.js";
 import { clearStatus, StatusRegion } from "../../components/status.js";
-import { h, redraw } from "../../render.js";
+import { h } from "../../render.js";
 import { formatRoute } from "../../router.js";
 import { isSealed, logIn, logOut, refreshSeal, session } from "../../session.js";
 import { openLogin } from "../login.js";
@@ -15,17 +16,11 @@ import { switchScreen } from "./switchover.js";
 const ROLE_POLL_INTERVAL_MS = 200;
 const ROLE_POLLS_MAX = 50;
 
-async function refresh(state, signal) {
-	try {
-		state.health = await readHealth();
-		if (state.health.sealed && !isSealed()) await refreshSeal();
-		if (state.health.replication_dr_mode === "secondary") state.status = await readStatus(signal);
-		else if (!state.isEntering && !signal.aborted) switchScreen();
-		state.error = null;
-	} catch (error) {
-		state.error = error;
-	}
-	redraw();
+async function load(state, signal) {
+	state.health = await readHealth();
+	if (state.health.sealed && !isSealed()) await refreshSeal();
+	if (state.health.replication_dr_mode === "secondary") state.status = await readStatus(signal);
+	else if (!state.isEntering && !signal.aborted) switchScreen();
 }
 
 /** Log in to the new primary with the token that has promoted it, and show the loss report. */
@@ -45,19 +40,19 @@ async function enterSite(state, token) {
 
 /** Return the view of the screen, which lives until `signal` aborts. */
 export async function openSecondary(signal) {
-	const state = { health: null, status: null, error: null, login: null, isEntering: false };
+	const state = { health: null, status: null, login: null, isEntering: false };
 	const Panel = createSecondaryPanel((token) => enterSite(state, token));
-	async function poll() {
-		if (signal.aborted) return;
-		if (!document.hidden || !state.status) await refresh(state, signal);
-		setTimeout(poll, POLL_INTERVAL_MS);
-	}
+	const live = watchStatus(
+		signal,
+		() => load(state, signal),
+		() => POLL_INTERVAL_MS,
+	);
 	signal.addEventListener("abort", () => {
 		closeDialog();
 		clearStatus();
 	});
 	document.title = "Secondary site · Strongroom";
-	await poll();
+	await live.refresh();
 	const Footer = () =>
 		h(
 			"div",
@@ -74,8 +69,7 @@ export async function openSecondary(signal) {
 			Standalone(
 				"This site is a secondary",
 				h("p", { class: "muted sites-screen" }, h("code", null, location.host)),
-				state.error && Notice("danger", `This page is out of date: ${state.error.message}`),
-				state.status?.mode === "secondary" && Panel(state.status),
+				live.view(state.status?.mode === "secondary" && Panel(state.status)),
 				(state.health?.performance_standby || findOwnToken()) && Footer(),
 			),
 			StatusRegion(),

@@ -1,7 +1,8 @@
 // One sync destination: the status of each of its secrets, and its settings.
 
-import { loadCapabilities, PREVIEW, read } from "../../api.js";
+import { loadCapabilities, read } from "../../api.js";
 import { Badge, Button } from "../../components/basics.js";
+import { watchStatus } from "../../components/live_status.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { reportErrors } from "../../components/status.js";
 import { Properties, Table } from "../../components/table.js";
@@ -13,15 +14,14 @@ import { loadPauseNotice } from "./pause.js";
 import {
 	Counts,
 	DESTINATIONS,
+	findPollIntervalMs,
 	formatDestinationPath,
-	getState,
 	isRetriable,
 	listSecrets,
 	STORES,
 	Status,
 } from "./stores.js";
 
-const POLL_INTERVAL_MS = 5000;
 const ROWS_MAX = 200;
 const FILTER_FROM = 10;
 
@@ -101,18 +101,16 @@ export async function openDestination(page, destination) {
 		remove: !isPurging && can(`${statusPath}/remove`, "update"),
 		edit: !isPurging && can(path, "update"),
 	};
-	async function refresh(options = {}) {
+	async function load(options) {
 		if (!can(statusPath, "read")) return;
 		const secrets = await listSecrets(destination, signal, options);
 		// Only a token that may read a secret may send it.
 		const canOnData = await loadCapabilities(secrets.filter(isRetriable).map(formatDataPath));
 		Object.assign(state, { secrets, canRead: (row) => canOnData(formatDataPath(row), "read") });
 	}
-	const state = { name, path, may, signal, refresh, secrets: null, filter: "", isRetrying: false };
-	await refresh();
-	// After a failure the last status stays, and the next poll tries again.
-	const isUnsettled = () => state.secrets?.some((row) => getState(row) !== "Synced");
-	page.every(POLL_INTERVAL_MS, () => isUnsettled() && refresh(PREVIEW).catch(() => {}));
+	const live = watchStatus(signal, load, () => findPollIntervalMs(state.secrets ?? []));
+	const state = { name, path, may, signal, refresh: live.refresh, secrets: null, filter: "", isRetrying: false };
+	await live.start();
 	const actions = [
 		can(path, "delete") && Button({ kind: "danger", icon: "trash", onclick: () => deleteDestination(state) }, "Delete"),
 		may.add && Button({ kind: "primary", icon: "plus", onclick: () => addSecret(state) }, "Sync a secret"),
@@ -126,7 +124,7 @@ export async function openDestination(page, destination) {
 		Page(
 			{ ...header, badge, actions, requests },
 			pauseNotice,
-			state.secrets && Secrets(state),
+			state.secrets && live.view(Secrets(state)),
 			Settings(state, settings),
 		);
 }

@@ -3,12 +3,21 @@
 import { loadCapabilities, PREVIEW } from "../../api.js";
 import { Badge, Button, Icon, Muted } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
+import { watchStatus } from "../../components/live_status.js";
 import { Empty, Page } from "../../components/page.js";
 import { Table } from "../../components/table.js";
 import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
 import { loadPauseNotice } from "./pause.js";
-import { Counts, DESTINATIONS, formatDestinationPath, listDestinations, listSecrets, STORES } from "./stores.js";
+import {
+	Counts,
+	DESTINATIONS,
+	findPollIntervalMs,
+	formatDestinationPath,
+	listDestinations,
+	listSecrets,
+	STORES,
+} from "./stores.js";
 
 function chooseStore(types) {
 	const Card = (type) =>
@@ -23,13 +32,18 @@ function chooseStore(types) {
 }
 
 // One at a time, because each response can have 20,000 secrets.
-async function loadCounts(destinations, counts, signal) {
+async function loadSecrets(destinations, secrets, signal) {
 	for (const destination of destinations) {
-		const secrets = await listSecrets(destination, signal, PREVIEW).catch(() => null);
+		secrets.set(destination, await listSecrets(destination, signal, PREVIEW).catch(() => null));
 		if (signal.aborted) return;
-		counts.set(destination, !secrets ? Badge("", "Unknown") : secrets.length ? Counts(secrets) : Muted("None yet"));
 		redraw();
 	}
+}
+
+function Summary(secrets) {
+	if (secrets === undefined) return Muted("Loading…");
+	if (secrets === null) return Badge("", "Unknown");
+	return secrets.length ? Counts(secrets) : Muted("None yet");
 }
 
 /** @param {any} page */
@@ -43,8 +57,10 @@ export async function openDestinations({ signal }) {
 		...Object.keys(STORES).map(formatNewPath),
 	]);
 	const readable = destinations.filter((destination) => can(formatStatusPath(destination), "read"));
-	const counts = new Map(readable.map((destination) => [destination, Muted("Loading…")]));
-	loadCounts(readable, counts, signal);
+	const secrets = new Map();
+	const getIntervalMs = () => findPollIntervalMs([...secrets.values()].flatMap((rows) => rows ?? []));
+	const live = watchStatus(signal, () => loadSecrets(readable, secrets, signal), getIntervalMs);
+	live.refresh();
 	const columns = [
 		{
 			title: "Destination",
@@ -54,7 +70,7 @@ export async function openDestinations({ signal }) {
 					: row.name,
 		},
 		{ title: "Store", cell: (row) => STORES[row.type] },
-		{ title: "Secrets", cell: (row) => counts.get(row) ?? "–" },
+		{ title: "Secrets", cell: (row) => (readable.includes(row) ? Summary(secrets.get(row)) : "–") },
 	];
 	const types = Object.keys(STORES).filter((type) => can(formatNewPath(type), "create"));
 	const Add = () =>
@@ -72,7 +88,7 @@ export async function openDestinations({ signal }) {
 			header,
 			pauseNotice,
 			destinations.length
-				? Table({ label: "Destinations", columns, rows: destinations, key: formatDestinationPath })
+				? live.view(Table({ label: "Destinations", columns, rows: destinations, key: formatDestinationPath }))
 				: Empty({ icon: "cloud", title: "No destinations", text, action: Add() }),
 		);
 }

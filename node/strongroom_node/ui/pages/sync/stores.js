@@ -2,6 +2,7 @@
 
 import { list, read } from "../../api.js";
 import { Badge } from "../../components/basics.js";
+import { POLL_INTERVAL_MS } from "../../components/live_status.js";
 import { h } from "../../render.js";
 
 /** @typedef {{type: string, name: string}} Destination */
@@ -14,9 +15,17 @@ export const STORES = {
 };
 export const TONES = { Failed: "danger", Pending: "info", Synced: "ok", "Not synced": "" };
 const STATES = { SYNCED: "Synced", PENDING: "Pending", UNSYNCED: "Not synced" };
+const PENDING_INTERVAL_MS = 2000;
+const POLLED_SECRETS_PER_SECOND = 250; // a destination's 20,000 secrets are then loaded every 80 seconds
 
 /** @param {{sync_status: string}} association */
 export const getState = (association) => STATES[association.sync_status] ?? "Failed";
+
+/** Return the interval at which to load the status of these associations again. */
+export function findPollIntervalMs(/** @type {{sync_status: string}[]} */ associations) {
+	const intervalMs = associations.some((row) => getState(row) === "Pending") ? PENDING_INTERVAL_MS : POLL_INTERVAL_MS;
+	return Math.max(intervalMs, (associations.length / POLLED_SECRETS_PER_SECOND) * 1000);
+}
 
 /**
  * Return whether sending the secret again repeats what failed. It would undo a failed removal.

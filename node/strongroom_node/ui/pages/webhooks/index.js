@@ -1,8 +1,9 @@
 // The webhooks, with the state of their queues.
 
-import { list, loadCapabilities, PREVIEW, read, remove, write } from "../../api.js";
+import { list, loadCapabilities, read, remove, write } from "../../api.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
+import { watchStatus } from "../../components/live_status.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { SecretValue } from "../../components/secret_value.js";
 import { createShownOnce } from "../../components/shown_once.js";
@@ -13,7 +14,6 @@ import { h } from "../../render.js";
 import { editWebhook, rotateSecret, WEBHOOKS } from "./forms.js";
 
 const NEW_WEBHOOK = `${WEBHOOKS}new`; // stands for any name when the capabilities are looked up
-const POLL_INTERVAL_MS = 10_000;
 const STATES = {
 	ok: ["ok", "Healthy"],
 	failing: ["danger", "Failing"],
@@ -21,7 +21,7 @@ const STATES = {
 	held: ["warning", "On hold"],
 };
 
-async function load(signal, options = {}) {
+async function load(signal, options) {
 	const { keys } = await list(WEBHOOKS, {}, signal, options);
 	const paths = keys.flatMap((name) => ["", "/status", "/test", "/rotate-secret"].map((end) => WEBHOOKS + name + end));
 	const can = await loadCapabilities([NEW_WEBHOOK, ...paths]);
@@ -33,7 +33,7 @@ async function load(signal, options = {}) {
 			status: await readIfAllowed(`${WEBHOOKS}${name}/status`),
 		})),
 	);
-	return { can, webhooks, error: null };
+	return { can, webhooks };
 }
 
 async function sendTest(name) {
@@ -116,13 +116,9 @@ function Webhook(state, webhook) {
 }
 
 export default async function openWebhooks(page) {
-	const state = {
-		...(await load(page.signal)),
-		once: createShownOnce(page),
-		secret: null,
-		refresh: async () => Object.assign(state, await load(page.signal, PREVIEW).catch((error) => ({ error }))),
-	};
-	page.every(POLL_INTERVAL_MS, state.refresh);
+	const live = watchStatus(page.signal, async (options) => Object.assign(state, await load(page.signal, options)));
+	const state = { can: null, webhooks: [], once: createShownOnce(page), secret: null, refresh: live.refresh };
+	await live.start();
 	const onclick = () => showSecretOf(state, () => editWebhook(null));
 	const requests = () => [
 		...state.webhooks.map(({ name }) => ({
@@ -139,10 +135,9 @@ export default async function openWebhooks(page) {
 		const text = "A webhook posts events to a URL, for example to tell approvers of a request in their chat.";
 		return Page(
 			{ title: "Webhooks", requests, actions: state.webhooks.length > 0 && addButton },
-			state.error && Notice("danger", `This page is out of date: ${state.error.message}`),
 			state.webhooks.length
-				? state.webhooks.map((webhook) => Webhook(state, webhook))
-				: Empty({ icon: "link", title: "No webhooks", text, action: addButton }),
+				? live.view(state.webhooks.map((webhook) => Webhook(state, webhook)))
+				: live.view(Empty({ icon: "link", title: "No webhooks", text, action: addButton })),
 		);
 	};
 }
