@@ -16,7 +16,7 @@ In the methods, `key` is a destination's `<type>/<name>`, and `tx` may be a tran
 
 import hashlib
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from msgspec import msgpack
@@ -29,6 +29,8 @@ from strongroom_node.sdk.tasks import Task
 from strongroom_node.sync.records import Association, Destination, RemoteSecret, SyncConfig, SyncedSecret, SyncStatus
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
+
+_PAGE_SECRETS: Final = 256
 
 PREFIX: Final = "sync/"
 TASK_KIND: Final = "sync"
@@ -157,6 +159,13 @@ class SyncStore:
         """Return the destinations of a KV secret, or None if it has none."""
         value = self._select_reader(tx).get(f"secrets/{secret_id}")
         return None if value is None else _decode_secret(value)
+
+    def iter_secret_paths(self, accessor: str) -> Iterator[str]:
+        """Yield the path of each secret of a mount that has a destination, in no particular order."""
+        after = ""
+        while digests := self.view.walk(f"secrets/{accessor}", after, _PAGE_SECRETS):
+            yield from (secret.path for digest in digests if (secret := self.get_secret(f"{accessor}/{digest}")))
+            after = digests[-1]
 
     def _index_secret(self, tx: Transaction, secret_id: str, path: str, key: str, *, is_associated: bool) -> None:
         secret = self.get_secret(secret_id, tx)

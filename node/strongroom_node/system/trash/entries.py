@@ -153,6 +153,7 @@ async def read_window(engine: SystemEngine, request: Request) -> Response:
         data["can_erase"] = source is not None and source.may_erase(caller, path)
         data["can_list"] = find_restriction(caller, Operation.READ, "sys/trash/entries") is None
         data["id"] = source.find_object_id(path) if data["can_erase"] and isinstance(source, EngineSource) else ""
+        data["synced_paths"] = await source.list_synced_paths(caller, path) if isinstance(source, SecretSource) else []
     return Response(data=data)
 
 
@@ -174,6 +175,9 @@ PATHS: Final = (
             "can_erase": Bool("With `path`: whether the caller could erase it."),
             "can_list": Bool("With `path`: whether the caller may list the trash at all."),
             "id": Text("With `can_erase`, for a secret or key: the `id` that erases it, and no earlier namesake."),
+            "synced_paths": AnyValue(
+                "For a secret, or a folder of them: those that the caller may delete, and that sync copies to a cloud."
+            ),
         },
         reaches=Reach.OWN_OBJECTS,
         help="Read for how long a deletion can be undone, and whether the caller could undo it.",

@@ -11,6 +11,7 @@ from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.store import list_data_keys, load_secret
 from strongroom_node.engines.kv.trash import TrashedSecret, decode_trashed, erase_entries, restore_secret
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, SecretFilter, Visibility, get_folder
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.internal.trash import TRASH
@@ -19,6 +20,7 @@ from strongroom_node.sdk.names.equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sync.store import build_secret_id
 from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVCaller, KVLocation, resolve_location
 from strongroom_node.system.kv_tools.move_access import MoveAuthorizer, SecretTraits
@@ -39,6 +41,12 @@ if TYPE_CHECKING:
 BATCH_SECRETS: Final = 200
 """The secrets that are audited and then erased together."""
 
+_DELETIONS: Final = (
+    (Operation.DELETE, "data"),
+    (Operation.DELETE, "metadata"),
+    (Operation.UPDATE, "delete"),
+    (Operation.UPDATE, "destroy"),
+)
 _UNDO_PATH: Final = "sys/undo"
 _DELETE: Final = (Operation.DELETE, "metadata")
 _UNDELETE: Final = (Operation.UPDATE, "undelete")
@@ -80,6 +88,25 @@ class SecretSource(EngineSource[TrashedSecret]):
                 self.prefix, is_versioned=True, start=self._start
             )
         return self._filters[caller].check(path.removeprefix(self.prefix)) is not Visibility.HIDDEN
+
+    async def list_synced_paths(self, caller: KVCaller, path: str) -> list[str]:
+        """Return the synced secrets at a path or below a folder that the caller may delete."""
+        sync = self._components.sync
+        name = path.removeprefix(self.prefix)
+        if not path.endswith("/"):
+            is_synced = sync.get_secret(build_secret_id(self.mount.accessor, name)) is not None
+            return [path] if is_synced and self._may_delete(caller, path) else []
+        paths = (self.prefix + each for each in sync.iter_secret_paths(self.mount.accessor))
+        return sorted(
+            [
+                each
+                async for each in iter_time_sliced(paths)
+                if each.startswith(path) and self.is_listed(caller, each) and self._may_delete(caller, each)
+            ]
+        )
+
+    def _may_delete(self, caller: KVCaller, path: str) -> bool:
+        return any(self._find_denial(caller, path, [access]) is None for access in _DELETIONS)
 
     def may_see_author(self, caller: KVCaller, path: str) -> bool:
         """Return whether the caller may read the secret's metadata, which has its other authors."""

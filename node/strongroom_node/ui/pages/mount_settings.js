@@ -14,6 +14,7 @@ import { describeMount } from "../openapi.js";
 import { h } from "../render.js";
 import { link, navigate, reload } from "../router.js";
 import { offerRevert } from "../undo.js";
+import { describeSyncedDeletion, listSyncedPaths } from "./kv/synced.js";
 import { canDisable, findTunePath, formatMountPath, formatType, listMountPaths } from "./mount_header.js";
 
 const TTLS = ["default_lease_ttl", "max_lease_ttl"];
@@ -42,7 +43,10 @@ export default async function openSettings(page) {
 	await refreshMounts();
 	const mount = catalog.mounts.find((each) => listMountPaths(each).slice(1).includes(page.path));
 	if (!mount) return () => Page({ title: "Not found" }, Empty({ icon: "search", title: "No such mount" }));
-	const [can, fields] = await Promise.all([loadCapabilities(listMountPaths(mount)), loadFields(mount)]);
+	const [can, fields] = await Promise.all([
+		loadCapabilities([...listMountPaths(mount), `${mount.path}config`]),
+		loadFields(mount),
+	]);
 	const [readPath, writePath] = ["read", "update"].map((capability) => findTunePath(mount, can, capability));
 	// The tune path returns the effective TTLs. Only the mount's entry shows whether they are inherited.
 	async function readValues() {
@@ -92,7 +96,9 @@ export default async function openSettings(page) {
 	];
 	const summary = [`${formatType(mount)}, accessor `, h("code", null, mount.accessor)];
 	const actions =
-		formatType(mount) === "kv v2" && Button({ href: link(mount.path, { view: "config" }) }, "Version settings");
+		formatType(mount) === "kv v2" &&
+		can(`${mount.path}config`, "read") &&
+		Button({ href: link(mount.path, { view: "config" }) }, "Version settings");
 	return () =>
 		Page(
 			{ title: "Mount settings", summary, crumbs: [[mount.path, mount.path]], requests, actions },
@@ -111,9 +117,10 @@ const describeLoss = ({ isAuth }) =>
 
 async function confirmDisable(mount) {
 	const path = formatMountPath(mount);
+	const synced = describeSyncedDeletion(mount.type === "kv" ? await listSyncedPaths(mount.path) : []);
 	const outcome = await confirmDeletion({
 		title: `Disable ${mount.path}?`,
-		text: describeLoss(mount),
+		text: `${describeLoss(mount)} ${synced}`.trim(),
 		action: "Disable",
 		name: mount.path.replace(/^auth\/|\/$/g, ""),
 		path,

@@ -13,6 +13,7 @@ import { formatNames, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
 import { describeState, locate, walkFolder } from "./store.js";
+import { describeSyncedDeletion, listSyncedPaths } from "./synced.js";
 
 const PLAN_ROWS_MAX = 100;
 const BATCH_SECRETS_MAX = 1000; // one request each
@@ -102,7 +103,7 @@ function SideEffects(plans) {
 		unsynced > 0 &&
 			Notice(
 				"warning",
-				`Sync will delete the cloud copies of ${pluralize(unsynced, "secret")}. It does not follow a move.`,
+				`Sync will delete the cloud copies of ${pluralize(unsynced, "secret")}. It does not follow a move: to have copies again, sync each new path on its Sync tab.`,
 			),
 	];
 }
@@ -313,7 +314,13 @@ export async function confirmDeletion(folder, /** @type {any[]} */ items) {
 	const effect = folder.isVersioned
 		? "Applications can no longer read them. They stay in the trash, where a token with update on undelete/ can undelete them."
 		: "This mount keeps no versions.";
-	const plan = () => [PlanTable(rows.map((row) => ({ ...row, text: describeDeletion(row) }))), h("p", null, effect)];
+	const syncedPaths = new Set(folder.isVersioned ? await listSyncedPaths(folder.path) : []);
+	const synced = describeSyncedDeletion(due.map((row) => row.path).filter((path) => syncedPaths.has(path)));
+	const plan = () => [
+		synced && Notice("warning", synced),
+		PlanTable(rows.map((row) => ({ ...row, text: describeDeletion(row) }))),
+		h("p", null, effect),
+	];
 	const batch = createBatch();
 	const changed = new Set();
 	async function deleteUnchanged(row) {

@@ -13,6 +13,7 @@ import { link, reload } from "../../router.js";
 import { Author } from "../people/caller.js";
 import { confirmRestore, describeHeader } from "./secret.js";
 import { describeState, loadPermissions, readSecret, undeleteVersion } from "./store.js";
+import { describeSyncedDeletion, listSyncedPaths } from "./synced.js";
 
 export async function openHistory(_page, secret) {
 	const [may, metadata] = await Promise.all([loadPermissions(secret), read(secret.api.metadata)]);
@@ -71,15 +72,18 @@ function VersionActions(secret, may, { number, state }, isCurrent) {
 			may.update &&
 			Action("Restore", () => confirmRestore(secret, may, number)),
 		state === "deleted" && may.undelete && Action("Undelete", () => undeleteVersion(secret, may, number).then(reload)),
-		state !== "destroyed" && may.destroy && Action("Destroy", () => confirmDestruction(secret, number), "danger"),
+		state !== "destroyed" &&
+			may.destroy &&
+			Action("Destroy", () => confirmDestruction(secret, number, isCurrent), "danger"),
 	);
 }
 
-async function confirmDestruction(secret, version) {
+async function confirmDestruction(secret, version, isCurrent) {
+	const synced = describeSyncedDeletion(isCurrent ? await listSyncedPaths(secret.path) : []);
 	const run = () => write(secret.api.destroy, { versions: [version] });
 	const question = {
 		title: `Destroy version ${version}?`,
-		text: "Its data is erased.",
+		text: `Its data is erased. ${synced}`.trim(),
 		action: "Destroy",
 		name: secret.name.split("/").at(-1),
 		run,

@@ -26,6 +26,7 @@ import {
 	readSecret,
 	undeleteVersion,
 } from "./store.js";
+import { describeSyncedDeletion, listSyncedPaths } from "./synced.js";
 
 /** Return the title, breadcrumbs and tabs that all views of a secret share. */
 export function describeHeader(secret, may, current) {
@@ -81,7 +82,7 @@ export async function openSecret({ query }, secret) {
 		shown?.data && may.share && Button({ icon: "link", onclick: reportErrors(share) }, "Share"),
 		canDelete &&
 			Button(
-				{ kind: "danger", icon: "trash", onclick: reportErrors(() => requestDeletion(secret, may, version)) },
+				{ kind: "danger", icon: "trash", onclick: reportErrors(() => requestDeletion(secret, may, version, isLatest)) },
 				"Delete",
 			),
 		shown !== null && may.update && isLatest && Edit(shown?.data ? "Edit" : "Write new version"),
@@ -181,12 +182,18 @@ function Removed(secret, may, metadata) {
 	});
 }
 
-async function requestDeletion(secret, may, version) {
+async function requestDeletion(secret, may, version, isLatest) {
 	const run = () => deleteSecret(secret, may, version);
 	const question = { title: `Delete ${secret.name}?`, action: "Delete", run };
 	if (secret.isVersioned) {
-		const text = "Applications can no longer read this version. Your token may not undelete it.";
-		if (canUndoDeletion(secret, may)) await run();
+		// Without the metadata, a version that was opened by its number may be the latest.
+		const synced = describeSyncedDeletion(isLatest || !may.readMetadata ? await listSyncedPaths(secret.path) : []);
+		const canUndo = canUndoDeletion(secret, may);
+		const text = [
+			h("p", null, "Applications can no longer read this version.", !canUndo && " Your token may not undelete it."),
+			synced && Notice("warning", synced),
+		];
+		if (canUndo && !synced) await run();
 		else if (!(await confirmAction({ ...question, text }))) return;
 		return reload();
 	}

@@ -15,6 +15,7 @@ import { navigate, reload } from "../../router.js";
 import { offerRevert } from "../../undo.js";
 import { describeHeader } from "./secret.js";
 import { loadPermissions } from "./store.js";
+import { describeSyncedDeletion, listSyncedPaths } from "./synced.js";
 
 // Return `{view, requests}` for the settings at `path`, or null if there are none.
 async function openSettings(page, { template, path, name, canUpdate }) {
@@ -80,7 +81,7 @@ export async function openMetadata(page, secret) {
 	async function onclick() {
 		const outcome = await confirmDeletion({
 			title: `Delete ${secret.name} with all versions?`,
-			text,
+			text: `${text} ${describeSyncedDeletion(await listSyncedPaths(secret.path))}`.trim(),
 			action: "Delete",
 			name: secret.name.split("/").at(-1),
 			path: secret.api.metadata,
