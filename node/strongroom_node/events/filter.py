@@ -37,8 +37,18 @@ def _get_metadata_text(event: Event, name: str) -> str:
     return value if isinstance(value, str) else ""
 
 
+def _get_data_path(event: Event) -> str:
+    """Return `data_path`. Vault's events of a deleted KV secret lack it, so a folder's filter would miss them."""
+    if (data_path := _get_metadata_text(event, "data_path")) or event.plugin is None or event.plugin.plugin != "kv":
+        return data_path
+    mount_path = event.plugin.mount_path
+    section, _, name = event.path.removeprefix(mount_path).partition("/")
+    is_version_path = event.type.startswith("kv-v2/") and section in {"delete", "destroy"}
+    return f"{mount_path}data/{name}" if is_version_path else event.path
+
+
 _FIELDS: Final[dict[str, Callable[[Event], str]]] = {
-    "data_path": lambda event: _get_metadata_text(event, "data_path"),
+    "data_path": _get_data_path,
     "event_type": lambda event: event.type,
     "namespace": lambda event: event.namespace,
     "operation": lambda event: _get_metadata_text(event, "operation"),

@@ -48,6 +48,23 @@ def test_each_filter_operator_evaluates_to_the_expected_result(text, expected):
     assert parse_filter(text)(EVENT) is expected
 
 
+@pytest.mark.parametrize(
+    ("plugin", "event_type", "path", "data_path"),
+    [
+        ("kv", "kv-v2/data-delete", "a/b/data/x", "a/b/data/x"),
+        ("kv", "kv-v2/destroy", "a/b/destroy/delete/x", "a/b/data/delete/x"),
+        ("kv", "kv-v2/expire", "a/b/delete/x", "a/b/data/x"),
+        ("kv", "kv-v2/metadata-delete", "a/b/metadata/x", "a/b/metadata/x"),
+        ("kv", "kv-v1/delete", "a/b/delete/x", "a/b/delete/x"),
+        ("kv", "kv-v2/unmount", "", ""),
+        ("database", "database/role-delete", "a/b/roles/x", ""),
+    ],
+)
+def test_filter_derives_the_data_path_of_a_kv_event_that_has_none(plugin, event_type, path, data_path):
+    event = Event("", 0, event_type, metadata={"path": path}, plugin=PluginInfo("secret", "kv_1", "a/b/", plugin))
+    assert parse_filter(f'data_path == "{data_path}"')(event)
+
+
 @given(expressions)
 def test_operators_have_the_usual_precedence(expression):
     text, python_text = expression
