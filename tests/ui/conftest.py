@@ -1,8 +1,11 @@
 """One Chromium and one server for all browser tests. A console error or CSP violation fails the test that causes it."""
 
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from playwright.sync_api import Browser
@@ -10,6 +13,7 @@ from support.fakes import notes_engine
 from support.harness.clients.browser import API, CHROMIUM, Tab, running_chromium
 from support.samples.ui.examples import create_sample
 from support.servers.server import Server, running_dev
+from support.servers.webhook_receiver import CREDENTIAL
 
 # Dismiss what a test left open, and return the token. A new session after every test would take much longer.
 RESET = """async () => {
@@ -119,3 +123,22 @@ def count_requests() -> Callable[[Tab, str], AbstractContextManager[dict[str, in
             )
 
     return count
+
+
+@pytest.fixture
+def receiver():
+    """A webhook's receiver in a thread, because Playwright occupies the event loop."""
+    state = SimpleNamespace(requests=[], status=204)
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            state.requests.append(SimpleNamespace(body=body, get_header=self.headers.get))
+            self.send_response(state.status)
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        state.url = f"http://127.0.0.1:{server.server_port}/{CREDENTIAL}"
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield state
+        server.shutdown()

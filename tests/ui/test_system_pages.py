@@ -1,9 +1,6 @@
 """The pages of the takeover, the plugin catalog and webhooks."""
 
 import json
-import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
-from types import SimpleNamespace
 
 import pytest
 from playwright.sync_api import expect
@@ -27,25 +24,6 @@ def node_api(browser, plugin_directory, tmp_path_factory):
     extra = f'ui = true\nplugin_directory = "{plugin_directory}"\n'
     with running_cluster(tmp_path_factory.mktemp("node"), 1, extra=extra) as cluster:
         yield API(cluster.leader().address, cluster.token)
-
-
-@pytest.fixture
-def receiver():
-    """A webhook's receiver in a thread, because Playwright occupies the event loop."""
-    state = SimpleNamespace(requests=[], status=204)
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_POST(self):
-            body = self.rfile.read(int(self.headers["Content-Length"]))
-            state.requests.append(SimpleNamespace(body=body, get_header=self.headers.get))
-            self.send_response(state.status)
-            self.end_headers()
-
-    with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        state.url = f"http://127.0.0.1:{server.server_port}/{CREDENTIAL}"
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield state
-        server.shutdown()
 
 
 def test_takeover_page_is_offered_only_after_a_takeover_and_activates_after_confirmation(tab, open_tab, api):

@@ -7,6 +7,7 @@ from urllib.parse import unquote
 
 from strongroom_node.events.event import PluginInfo, encode_event
 from strongroom_node.events.log import EventLog
+from strongroom_node.events.types import RESERVED_TYPE_PREFIXES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
@@ -14,8 +15,6 @@ from strongroom_node.sdk.system import EVENT_BYTES_MAX
 from strongroom_storage.transaction import Transaction
 
 _PATH_FIELDS: Final = ("path", "data_path")
-_RESERVED_TYPE_PREFIXES: Final = ("control-group/", "lease/", "webhook/")
-"""The event types of the core. A mount that could send them could forge an approval, a revocation or a loss notice."""
 
 
 class ScopedEventSender:
@@ -79,7 +78,7 @@ def _validate_mount_event(event_type: str, metadata: Mapping[str, Any]) -> None:
     """Raise BadRequest if a consumer could take the event for one of the core, or of another mount or namespace."""
     if not (event_type.isascii() and event_type.isprintable()) or " " in event_type:
         raise BadRequest("an event type must be printable ASCII without spaces")
-    if event_type.lower().startswith(_RESERVED_TYPE_PREFIXES):
+    if event_type.lower().startswith(RESERVED_TYPE_PREFIXES):
         raise BadRequest(f"the event type {event_type} is reserved for the server")
     for name in _PATH_FIELDS:
         path = metadata.get(name, "")

@@ -190,6 +190,7 @@ class WebhookSender:
                     dropped=after.dropped + is_dropped,
                     delivered=after.delivered + delivered_count,
                     last_success=now if delivered_count else after.last_success,
+                    has_failed_test=after.has_failed_test and not delivered_count,
                 )
             WEBHOOK_STATES.put(tx, self._id, before, after)
         await tx.commit()

@@ -90,6 +90,8 @@ class WebhookState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """
     overflowing_tenants: frozenset[str] = frozenset()
     """The keys of the tenants whose events are being dropped. Each has a notice in the queue."""
+    has_failed_test: bool = False
+    """Whether an operator's test event has failed, and the receiver has accepted no message since."""
 
     @property
     def queued(self) -> int:

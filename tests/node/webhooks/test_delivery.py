@@ -256,3 +256,37 @@ async def test_successful_status_is_a_delivery_whatever_the_body(hook, response)
     await hook.write_secrets("a", "b")
     await hook.wait_for_status(delivered=2)
     assert hook.receiver.list_subjects() == ["a", "b"]
+
+
+async def test_failed_test_shows_in_the_status_until_the_receiver_accepts_a_message_or_is_replaced(hook):
+    await hook.create()
+    repairs = (
+        lambda: hook.node.request("update", f"{hook.path}/test"),
+        lambda: hook.write_secrets("a"),
+        lambda: hook.node.request("update", hook.path, url=f"{hook.receiver.url}/other"),
+    )
+    for repair in repairs:
+        await hook.receiver.close()
+        error = (await hook.node.request("update", f"{hook.path}/test")).data["error"]
+        await hook.node.request("update", hook.path, format="text")
+        await hook.wait_for_status(state="failing", last_error=error, consecutive_failures=0)
+        await hook.receiver.open()
+        await repair()
+        await hook.wait_for_status(state="ok")
+
+
+async def test_event_type_that_cannot_match_shows_in_the_status(hook):
+    await hook.create(event_types="kv-v2/data-write,kv/*")
+    await hook.wait_for_status(state="misconfigured", unmatched_event_types=["kv/*"])
+
+
+async def test_filter_for_a_folder_gets_its_deletions_destroys_and_moves(hook):
+    await hook.write_secrets("shop/a", "shop/b", "shopping/a")
+    await hook.create(event_types="kv-v2/*", filter='data_path matches "^secret/(data|metadata)/shop/"')
+    for name in ("shopping/a", "shop/a"):
+        await hook.node.request("delete", f"secret/data/{name}")
+        for action in ("delete", "destroy"):
+            await hook.node.request("update", f"secret/{action}/{name}", versions=[1])
+    await hook.node.request("update", "sys/move", **{"from": "secret/shop/b", "to": "secret/other"})
+    await hook.wait_for_status(delivered=5)
+    assert hook.receiver.list_subjects() == ["a", "a", "a", "b", "b"]

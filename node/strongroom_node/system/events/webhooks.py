@@ -10,6 +10,8 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from strongroom_node.core.mounts.external import KINDS
+from strongroom_node.events.types import list_unmatched_patterns
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Int, StringList, Text
 from strongroom_node.sdk.names.equivalents import Equivalent, Reach
@@ -20,7 +22,7 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.web import WebClient, create_tls_context
 from strongroom_node.webhooks.message import FORMATS, KEY_BYTES, encode_secret, parse_secret
-from strongroom_node.webhooks.sender import TEST_EVENT, post_event
+from strongroom_node.webhooks.sender import TEST_EVENT, DeliveryAttempt, post_event
 from strongroom_node.webhooks.store import (
     CONFIGS,
     NO_POSITION,
@@ -103,8 +105,10 @@ async def write_webhook(engine: SystemEngine, request: Request) -> Response | No
             if len(CONFIGS.names(tx)) >= WEBHOOKS_MAX:
                 raise BadRequest(f"a cluster can have at most {WEBHOOKS_MAX} webhooks")
             WEBHOOK_STATES.put(tx, webhook.id, None, WebhookState(position=event_log.get_position() or NO_POSITION))
-        elif (state := WEBHOOK_STATES.get(tx, webhook.id)) is not None and state.is_disabled:
-            WEBHOOK_STATES.put(tx, webhook.id, state, replace(state, is_disabled=False))
+        elif (state := WEBHOOK_STATES.get(tx, webhook.id)) is not None:
+            has_failed_test = state.has_failed_test and (before.url, before.ca_cert) == (webhook.url, webhook.ca_cert)
+            if (resumed := replace(state, is_disabled=False, has_failed_test=has_failed_test)) != state:
+                WEBHOOK_STATES.put(tx, webhook.id, state, resumed)
         CONFIGS.put(tx, name, before, webhook)
     await tx.commit()
     service.notify_change()
@@ -162,7 +166,14 @@ async def read_status(engine: SystemEngine, request: Request) -> Response | None
     if webhook is None or (state := WEBHOOK_STATES.get(store.view, webhook.settings.id)) is None:
         return None
     oldest_event = store.get_oldest_event(webhook.settings.id, state)
-    delivery_state = "disabled" if state.is_disabled else "failing" if state.failures else "ok"
+    has_plugins = any(engine.components.plugins.external.load_all(kind) for kind in KINDS)
+    unmatched_types = list_unmatched_patterns(webhook.settings.event_types, has_plugins=has_plugins)
+    conditions = {
+        "held": engine.components.takeover_hold.is_on_hold(),
+        "disabled": state.is_disabled,
+        "failing": state.failures > 0 or state.has_failed_test,
+        "misconfigured": bool(unmatched_types),
+    }
     times = {
         "oldest_queued_time": oldest_event.event.time if oldest_event else 0.0,
         "last_success_time": state.last_success,
@@ -170,7 +181,8 @@ async def read_status(engine: SystemEngine, request: Request) -> Response | None
     }
     return Response(
         data={
-            "state": "held" if engine.components.takeover_hold.is_on_hold() else delivery_state,
+            "state": next((name for name, applies in conditions.items() if applies), "ok"),
+            "unmatched_event_types": unmatched_types,
             **{name: getattr(state, name) for name in ("queued", "delivered", "dropped", "gaps", "last_error")},
             "consecutive_failures": state.failures,
             **{name: format_rfc3339(seconds) if seconds else "" for name, seconds in times.items()},
@@ -179,14 +191,29 @@ async def read_status(engine: SystemEngine, request: Request) -> Response | None
 
 
 async def send_test_event(engine: SystemEngine, request: Request) -> Response:
-    """Send one `webhook/test` event, bypassing the queue, and return the result."""
+    """Send one `webhook/test` event, bypassing the queue, and return the result. The status shows a failure too."""
     name, node = CONFIGS.key(request), engine.components.node
     webhook = engine.core.webhooks.store.get_webhook(name)
     if webhook is None:
         raise NotFound(f"there is no webhook named {name}")
     test_event = create_synthetic_event(TEST_EVENT, f"test of the webhook {name}", node.now())
     attempt = await post_event(node, WebClient(is_pooled=False), webhook, test_event)
+    await _store_test_result(engine.core.webhooks.store, name, webhook.settings, attempt, node.now())
     return Response(data={"delivered": not attempt.error, "status_code": attempt.status, "error": attempt.error})
+
+
+async def _store_test_result(
+    store: WebhookStore, name: str, tested: Webhook, attempt: DeliveryAttempt, now: float
+) -> None:
+    with store.view.transaction() as tx:
+        before = WEBHOOK_STATES.get(tx, tested.id)
+        if before is None or CONFIGS.get(tx, name) != tested or not (attempt.error or before.has_failed_test):
+            return
+        after = replace(before, has_failed_test=bool(attempt.error))
+        if attempt.error:
+            after = replace(after, last_error=attempt.error, last_failure=now)
+        WEBHOOK_STATES.put(tx, tested.id, before, after)
+    await tx.commit()
 
 
 _NAME: Final = {"name": Text("Name of the webhook.")}
@@ -199,7 +226,11 @@ _SETTINGS: Final[dict[str, Field]] = {
     "ca_cert": Text("PEM-encoded CA certificates that verify the receiver, instead of the system trust store."),
 }
 _STATUS: Final[dict[str, Field]] = {
-    "state": Text("ok, failing, disabled (after a 410), or held (the cluster is not yet activated after a takeover)."),
+    "state": Text(
+        "ok, failing (a delivery or a test), misconfigured (see unmatched_event_types), disabled (after a 410), or "
+        "held (the cluster is not yet activated after a takeover)."
+    ),
+    "unmatched_event_types": StringList("The entries of event_types that no event can match."),
     "queued": Int("Events that await delivery."),
     "delivered": Int("Events that the receiver has accepted."),
     "dropped": Int("Events that did not fit into the queue, or that the receiver rejected."),

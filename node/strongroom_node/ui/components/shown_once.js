@@ -33,6 +33,6 @@ export function createShownOnce(page) {
 		/** Resolve to whether the values may be replaced or hidden. This closes any open dialog if it has to ask. */
 		confirmDiscard: async () =>
 			!pending.length || confirmAction({ ...getQuestion("Continue"), run: () => (pending = []) }),
-		view: () => subject && Notice("warning", `Copy or download the ${subject} now. It is shown only once.`),
+		view: () => subject && Notice("warning", `Copy the ${subject} now. It is shown only once.`),
 	};
 }

@@ -1,12 +1,14 @@
 // The forms of a webhook. Each resolves to `{name, secret}` after a change; only a new secret is ever returned.
 
 import { list, read, write } from "../../api.js";
+import { findMount, refreshMounts } from "../../catalog.js";
 import { openDialog } from "../../components/dialog.js";
 import { createDuration } from "../../components/duration.js";
 import { JobForm, PATH_SEGMENT, SelectField, TextField } from "../../components/job_form.js";
 import { createRebase, selectChanges } from "../../merge.js";
 import { h } from "../../render.js";
 import { requireUnchanged } from "../../undo.js";
+import { buildFilter, parseFilter } from "./folder.js";
 
 export const WEBHOOKS = "sys/events/webhooks/";
 const DEFAULTS = { event_types: [], namespaces: [], filter: "", format: "standard", ca_cert: "" };
@@ -14,11 +16,34 @@ const FORMATS = { standard: "Standard Webhooks, signed JSON", text: "Text, for S
 
 const splitList = (text) => text.split(/[\s,]+/).filter(Boolean);
 
+const formatFolder = (folder) => (folder ? folder.mount + folder.name : "");
+
+/** Return the folder that the user has entered, or null for none. */
+async function parseFolder(text) {
+	if (!text) return null;
+	const path = text.replace(/^\//, "").replace(/\/?\*?$/, "/");
+	await refreshMounts();
+	const mount = findMount(path);
+	if (mount?.type !== "kv") throw new Error(`${path} is in no key/value mount. Enter a folder such as secret/shop/.`);
+	const folder = {
+		mount: mount.path,
+		isVersioned: mount.options?.version === "2",
+		name: path.slice(mount.path.length),
+	};
+	// An API path would be saved, and then match no event.
+	if (folder.isVersioned && /^(data|metadata)\//.test(folder.name))
+		throw new Error("Enter the folder without data/ or metadata/. If it really has that name, use a filter instead.");
+	return folder;
+}
+
 /** Edit `webhook`, or add one if that is null. */
 export function editWebhook(webhook) {
 	const config = webhook?.config ?? DEFAULTS;
+	const stored = parseFilter(config.filter);
 	const form = {
 		...config,
+		folder: formatFolder(stored.folder),
+		filter: stored.rest,
 		name: webhook?.name ?? "",
 		url: "",
 		event_types: config.event_types.join(", "),
@@ -27,11 +52,12 @@ export function editWebhook(webhook) {
 	const rebase = createRebase({ name: form.name, base: config, read: () => read(WEBHOOKS + webhook.name) });
 	async function submit(close) {
 		const name = form.name.trim();
+		const folder = form.folder === formatFolder(stored.folder) ? stored.folder : await parseFolder(form.folder.trim());
 		const body = {
 			...(form.url.trim() && { url: form.url.trim() }),
-			event_types: splitList(form.event_types),
+			event_types: splitList(form.event_types.trim() || (folder ? `kv-v${folder.isVersioned ? 2 : 1}/*` : "")),
 			namespaces: splitList(form.namespaces),
-			filter: form.filter.trim(),
+			filter: buildFilter(folder, form.filter.trim()),
 			format: form.format,
 			ca_cert: form.ca_cert.trim(),
 		};
@@ -51,9 +77,14 @@ export function editWebhook(webhook) {
 				placeholder: webhook ? "Unchanged" : "https://",
 				help: "It may contain a credential, so it cannot be read again.",
 			}),
+			TextField(form, "folder", "Folder", {
+				class: "mono",
+				placeholder: "secret/shop/",
+				help: "Optional. Send only what happens to the secrets below it, including deletions and moves.",
+			}),
 			TextField(form, "event_types", "Events", {
-				required: true,
-				placeholder: "control-group/*, kv-v2/*",
+				required: !form.folder.trim(),
+				placeholder: form.folder.trim() ? "All of this folder" : "control-group/*, kv-v2/*",
 				help: "Event types; * matches any characters. The receiver gets names, never values, whatever the policies say.",
 			}),
 			SelectField(form, "format", "Format", Object.entries(FORMATS)),

@@ -9,14 +9,16 @@ import { SecretValue } from "../../components/secret_value.js";
 import { createShownOnce } from "../../components/shown_once.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Properties } from "../../components/table.js";
-import { pluralize } from "../../format.js";
+import { formatNames, pluralize } from "../../format.js";
 import { h } from "../../render.js";
+import { parseFilter } from "./folder.js";
 import { editWebhook, rotateSecret, WEBHOOKS } from "./forms.js";
 
 const NEW_WEBHOOK = `${WEBHOOKS}new`; // stands for any name when the capabilities are looked up
 const STATES = {
 	ok: ["ok", "Healthy"],
 	failing: ["danger", "Failing"],
+	misconfigured: ["warning", "Misconfigured"],
 	disabled: ["danger", "Disabled"],
 	held: ["warning", "On hold"],
 };
@@ -36,9 +38,10 @@ async function load(signal, options) {
 	return { can, webhooks };
 }
 
-async function sendTest(name) {
+async function sendTest(state, name) {
 	announce(`Sending a test event to ${name}…`, "info");
 	const { data } = await write(`${WEBHOOKS}${name}/test`);
+	await state.refresh();
 	if (!data.delivered) throw new Error(`${name} did not accept the test event: ${data.error}`);
 	announce(`${name} accepted the test event, with status ${data.status_code}.`);
 }
@@ -69,7 +72,7 @@ function Actions(state, webhook) {
 	return [
 		allows("/test") &&
 			status?.state !== "held" &&
-			Button({ onclick: reportErrors(() => sendTest(name)) }, "Send a test"),
+			Button({ onclick: reportErrors(() => sendTest(state, name)) }, "Send a test"),
 		config && allows("") && Quiet("edit", `Edit ${name}`, () => showSecretOf(state, () => editWebhook(webhook))),
 		allows("/rotate-secret") &&
 			Quiet("key", `Rotate the secret of ${name}`, () => showSecretOf(state, () => rotateSecret(name))),
@@ -84,21 +87,34 @@ const Chips = (values) =>
 		values.map((value) => h("code", { class: "chip" }, value)),
 	);
 
+const FailureNotice = (status) =>
+	Notice(
+		"danger",
+		status.consecutive_failures ? "A delivery failed " : "A test failed ",
+		Time(status.last_failure_time),
+		`: ${status.last_error}`,
+		status.queued > 0 && "\nThe events stay queued, and are retried.",
+	);
+
 function Webhook(state, webhook) {
 	const { name, config, status } = webhook;
 	const [tone, title] = STATES[status?.state] ?? [];
 	const secret = state.secret?.name === name && state.secret.secret;
+	const { folder, rest } = parseFilter(config?.filter ?? "");
 	return Section(
 		{ title: [name, " ", title && Badge(tone, title)], actions: Actions(state, webhook) },
 		secret && state.once.view(),
-		status?.state === "failing" && Notice("danger", `${status.last_error}\nThe events stay queued, and are retried.`),
+		status?.state === "failing" && FailureNotice(status),
+		status?.unmatched_event_types?.length > 0 &&
+			Notice("warning", `No event has a type that matches ${formatNames(status.unmatched_event_types)}.`),
 		status?.state === "disabled" &&
 			Notice("danger", `${status.last_error}\nThe events stay queued. Edit and save the webhook to resume.`),
 		Properties([
 			secret && ["Signing secret", SecretValue("signing secret", secret)],
 			config && ["Events", Chips(config.event_types)],
 			config?.namespaces.length > 0 && ["Namespaces besides root", Chips(config.namespaces)],
-			config?.filter && ["Filter", h("code", null, config.filter)],
+			folder && ["Folder", h("code", null, folder.mount + folder.name)],
+			rest && ["Filter", h("code", null, rest)],
 			status && [
 				"Deliveries",
 				[
