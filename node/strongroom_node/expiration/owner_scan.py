@@ -1,11 +1,14 @@
 """Read a lease with its owner. Scans bypass the record cache, so that they do not evict the tokens in use."""
 
 from collections.abc import Container
+from typing import Final
 
 from strongroom_node.expiration.owners import OwnedLease, Owner, derive_owner, get_token_origin
 from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.view import StorageView
+
+_POSTPONED_MESSAGE: Final = "the external system is unreachable or overloaded"
 
 
 def read_owned_lease(
@@ -24,10 +27,10 @@ def read_owned_lease(
     origin = lease.batch_token_origin or (entry and get_token_origin(entry))
     owner = derive_owner(origin, mount_paths) if origin else Owner()
     if not lease.is_token:
-        is_intent = lease.intent is not None
-        return (
-            None if is_intent else OwnedLease(lease_id, lease.path, owner, False, lease.issue_time, lease.expire_time)
-        )
+        if lease.intent is not None:
+            return None
+        error = lease.error or (_POSTPONED_MESSAGE if lease.is_revocation_postponed else "")
+        return OwnedLease(lease_id, lease.path, owner, False, lease.issue_time, lease.expire_time, error)
     if entry is None or entry.revoked:
         return None
     return OwnedLease(lease_id, lease.path, owner, True, entry.creation_time, entry.expire_time)

@@ -78,6 +78,12 @@ class OwnedLease(NamedTuple):
     is_token: bool
     issue_time: float
     expire_time: float
+    revocation_error: str = ""
+    """Why the latest attempt to revoke the secret has failed or was postponed."""
+
+    def is_revoking(self, now: float) -> bool:
+        """Return whether the lease has expired or was revoked, while its secret still exists."""
+        return not self.is_token and 0 < self.expire_time <= now
 
 
 @dataclass(slots=True)
@@ -88,6 +94,8 @@ class OwnerTotals:
     secrets: int = 0
     issued_last_hour: int = 0
     expiring_next_hour: int = 0
+    revoking: int = 0
+    revocations_failing: int = 0
     paths: Counter[str] = field(default_factory=Counter)
 
     def add(self, lease: OwnedLease, now: float) -> None:
@@ -96,4 +104,6 @@ class OwnerTotals:
         self.secrets += not lease.is_token
         self.issued_last_hour += lease.issue_time > now - HOUR_SECONDS
         self.expiring_next_hour += 0 < lease.expire_time <= now + HOUR_SECONDS
+        self.revoking += lease.is_revoking(now)
+        self.revocations_failing += bool(lease.revocation_error)
         self.paths[lease.path] += 1

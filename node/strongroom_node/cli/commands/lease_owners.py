@@ -67,6 +67,8 @@ def _fetch_owners(context: Context) -> list[dict[str, Any]]:
                 continue
             for name in ("leases", *_COUNT_COLUMNS.values()):
                 total[name] += owner[name]
+            for name in owner.keys() & {"revoking", "revocations_failing"}:  # 0.10.0 omits them
+                total[name] = total.get(name, 0) + owner[name]
             total["paths"] = dict(Counter(total["paths"]) + Counter(owner["paths"]))
     return sorted((owner for owner in owners.values() if owner["leases"]), key=lambda owner: -owner["leases"])
 
@@ -111,6 +113,10 @@ def _list_leases(context: Context, owner_id: str) -> int:
         for lease in leases
     ]
     context.streams.print_table(("Lease ID", "Type", "Issued", "Expires"), rows)
+    for error, count in Counter(filter(None, (lease.get("revocation_error") for lease in leases))).items():
+        context.streams.print_stderr(
+            f"WARNING! The revocation of {format_count(count, 'lease')} fails: {escape_controls(error)}"
+        )
     return OK
 
 

@@ -203,6 +203,8 @@ def _describe_totals(totals: OwnerTotals) -> dict[str, Any]:
         "secrets": totals.secrets,
         "issued_last_hour": totals.issued_last_hour,
         "expiring_next_hour": totals.expiring_next_hour,
+        "revoking": totals.revoking,
+        "revocations_failing": totals.revocations_failing,
         "paths": dict(totals.paths.most_common(PATHS_MAX)),
     }
 
@@ -226,16 +228,19 @@ async def list_owner_leases(engine: SystemEngine, request: Request) -> Response:
     if not 1 <= limit <= LEASES_MAX:
         raise BadRequest(f"limit must be between 1 and {LEASES_MAX}")
     leases, page = await _collect_leases(await _start_scan(engine, request), limit)
-    return Response(data={"leases": [_describe_lease(lease) for lease in leases], **page})
+    now = engine.components.now()
+    return Response(data={"leases": [_describe_lease(lease, now) for lease in leases], **page})
 
 
-def _describe_lease(lease: OwnedLease) -> dict[str, Any]:
+def _describe_lease(lease: OwnedLease, now: float) -> dict[str, Any]:
     return {
         "lease_id": lease.id,
         "path": lease.path,
         "type": "token" if lease.is_token else "secret",
         "issue_time": format_rfc3339(lease.issue_time),
         "expire_time": format_rfc3339(lease.expire_time) if lease.expire_time else None,
+        "revoking": lease.is_revoking(now),
+        "revocation_error": lease.revocation_error,
     }
 
 
@@ -285,7 +290,9 @@ PATHS: Final = allow_in_namespaces(
         read=list_owner_leases,
         sudo=True,
         response_fields={
-            "leases": AnyValue("Leases, with lease_id, path, type, issue_time and expire_time."),
+            "leases": AnyValue(
+                "Leases, with lease_id, path, type, issue_time, expire_time, revoking and revocation_error."
+            ),
             "hidden": _HIDDEN,
             "next": _NEXT,
             **_PROGRESS,

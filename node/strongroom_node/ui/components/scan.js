@@ -34,6 +34,17 @@ export function startScan({ step, signal, pageSize = 100 }) {
 		redraw();
 	}
 	scan.started = advance(pageSize);
+	/** Replace the items with a new scan of the same length. `options` go to `step`. Throws what a step throws. */
+	scan.reload = async (options) => {
+		if (scan.isBusy) return;
+		const shown = scan.items;
+		const result = { items: [], next: "", hidden: 0, error: null };
+		do {
+			const { items, next, hidden = 0 } = await step(result.next, options);
+			Object.assign(result, { items: result.items.concat(items), next, hidden: result.hidden + hidden });
+		} while (result.next && result.items.length < Math.max(shown.length, pageSize));
+		if (!scan.isBusy && scan.items === shown) Object.assign(scan, result);
+	};
 	scan.view = (Results, Nothing) => [scan.hidden > 0 && Hidden(scan.hidden), Items(Results, Nothing)];
 	function Items(Results, Nothing) {
 		if (!scan.items.length) return scan.error ? Failure(scan.error) : scan.isBusy ? Placeholder() : Nothing();

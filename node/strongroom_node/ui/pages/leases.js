@@ -1,8 +1,9 @@
 // Leases by application, and the leases of one application.
 
 import { list, loadCapabilities, read, write } from "../api.js";
-import { Button, Muted } from "../components/basics.js";
+import { Badge, Button, Muted } from "../components/basics.js";
 import { confirmAction } from "../components/dialog.js";
+import { POLL_INTERVAL_MS, watchStatus } from "../components/live_status.js";
 import { Empty, Page, Time } from "../components/page.js";
 import { startScan } from "../components/scan.js";
 import { announce } from "../components/status.js";
@@ -21,14 +22,17 @@ const COUNTS = {
 	issued_last_hour: "Issued last hour",
 	expiring_next_hour: "Expiring next hour",
 };
+const REVOCATION_COUNTS = ["revoking", "revocations_failing"];
+const PENDING_INTERVAL_MS = 2000;
+const SCAN_DELAY_FACTOR = 10; // an open page keeps the server scanning for at most a tenth of the time
 const names = new Map(); // by owner ID; only the list has them, and it costs a scan of all leases
 
 function scanOwners(signal) {
 	return startScan({
 		signal,
 		pageSize: Infinity,
-		async step(after) {
-			const { key_info: owners, next, hidden } = await list(BASE, { after }, signal);
+		async step(after, options) {
+			const { key_info: owners, next, hidden } = await list(BASE, { after }, signal, options);
 			for (const [id, { name }] of Object.entries(owners)) names.set(id, name);
 			// A step whose leases are all hidden has an owner without any.
 			return { items: Object.entries(owners).filter(([, owner]) => owner.tokens + owner.secrets > 0), next, hidden };
@@ -41,18 +45,53 @@ export function sumOwners(entries) {
 	const owners = new Map();
 	for (const [id, part] of entries) {
 		const total = owners.get(id);
+		const summed = [...Object.keys(COUNTS), ...REVOCATION_COUNTS].filter((name) => name in part);
 		owners.set(id, {
 			...part,
 			id,
-			...Object.fromEntries(Object.keys(COUNTS).map((name) => [name, part[name] + (total?.[name] ?? 0)])),
+			...Object.fromEntries(summed.map((name) => [name, part[name] + (total?.[name] ?? 0)])),
 		});
 	}
 	return [...owners.values()].sort((a, b) => b.tokens + b.secrets - a.tokens - a.secrets);
 }
 
+/**
+ * Watch a scan while revocations are unfinished. It is not repeated otherwise, because the server reads every lease.
+ * `countRevocations(item)` returns how many are unfinished, and how many of those fail.
+ */
+function watchRevocations(signal, scan, countRevocations) {
+	let scanMs = 0;
+	async function load(options) {
+		const startedAt = Date.now();
+		await (options.isPreview ? scan.reload(options) : scan.started);
+		scanMs = Date.now() - startedAt;
+	}
+	function getIntervalMs() {
+		const counts = scan.items.map(countRevocations);
+		if (!counts.some(([revoking]) => revoking > 0)) return Infinity;
+		const isPending = counts.some(([revoking, failing]) => revoking > failing);
+		return Math.max(isPending ? PENDING_INTERVAL_MS : POLL_INTERVAL_MS, scanMs * SCAN_DELAY_FACTOR);
+	}
+	return watchStatus(signal, load, getIntervalMs);
+}
+
+function Revocations({ revoking, revocations_failing: failing }) {
+	if (failing) return Badge("danger", `${pluralize(failing, "revocation")} failing`);
+	return revoking > 0 && Badge("info", `Revoking ${pluralize(revoking, "secret")}`);
+}
+
+function Expiry({ expire_time: time, revoking, revocation_error: error }) {
+	if (!error) return revoking ? Badge("info", "Revoking") : time ? Time(time) : "never";
+	return [
+		Badge("danger", "Revocation failing"),
+		h("p", { class: "help" }, "Due ", Time(time), `. The secret may still work, and the server keeps trying: ${error}`),
+	];
+}
+
 async function openOwners({ signal }) {
 	const scan = scanOwners(signal);
-	const [can] = await Promise.all([loadCapabilities([`${BASE}id`]), scan.started]);
+	const live = watchRevocations(signal, scan, ([, owner]) => [owner.revoking, owner.revocations_failing]);
+	const [can] = await Promise.all([loadCapabilities([`${BASE}id`]), live.start()]);
 	function Owners(entries) {
 		const owners = sumOwners(entries);
 		const Name = ({ id, name }) => (can(`${BASE}id`, "read", "sudo") ? h("a", { href: link(BASE + id) }, name) : name);
@@ -62,7 +101,7 @@ async function openOwners({ signal }) {
 				rows: owners.slice(0, ROWS_MAX),
 				key: (owner) => owner.id,
 				columns: [
-					{ title: "Application", cell: Name },
+					{ title: "Application", cell: (owner) => h("div", { class: "row" }, Name(owner), Revocations(owner)) },
 					...Object.entries(COUNTS).map(([name, title]) => ({
 						title,
 						class: "number",
@@ -79,8 +118,10 @@ async function openOwners({ signal }) {
 	return () =>
 		Page(
 			{ title: "Leases", summary, requests },
-			scan.view(Owners, () =>
-				Empty({ icon: "clock", title: "No leases", text: "Tokens with a TTL and dynamic credentials appear here." }),
+			live.view(
+				scan.view(Owners, () =>
+					Empty({ icon: "clock", title: "No leases", text: "Tokens with a TTL and dynamic credentials appear here." }),
+				),
 			),
 		);
 }
@@ -121,12 +162,13 @@ async function openOwner({ path, signal }, id) {
 	const revokeAll = REVOKE_OWNER + id;
 	const scan = startScan({
 		signal,
-		async step(after) {
-			const { leases, next, hidden } = await read(path, { after }, signal);
+		async step(after, options) {
+			const { leases, next, hidden } = await read(path, { after }, signal, options);
 			return { items: leases, next, hidden };
 		},
 	});
-	const [can] = await Promise.all([loadCapabilities([BASE, REVOKE, revokeAll]), scan.started]);
+	const live = watchRevocations(signal, scan, (lease) => [Number(lease.revoking), lease.revocation_error ? 1 : 0]);
+	const [can] = await Promise.all([loadCapabilities([BASE, REVOKE, revokeAll]), live.start()]);
 	if (!names.has(id) && can(BASE, "list", "sudo")) scanOwners(signal);
 	async function revoke(lease) {
 		const text = [
@@ -155,7 +197,7 @@ async function openOwner({ path, signal }, id) {
 				},
 				{ title: "Type", cell: (lease) => lease.type },
 				{ title: "Issued", cell: (lease) => Time(lease.issue_time) },
-				{ title: "Expires", cell: (lease) => (lease.expire_time ? Time(lease.expire_time) : "never") },
+				{ title: "Expires", cell: Expiry },
 				can(REVOKE, "update") && {
 					title: "Actions",
 					class: "end",
@@ -181,8 +223,10 @@ async function openOwner({ path, signal }, id) {
 	return () =>
 		Page(
 			{ title: names.get(id) ?? id, crumbs: [[BASE, BASE], [id]], actions: Actions(), requests },
-			scan.view(Leases, () =>
-				Empty({ icon: "clock", title: "No leases", text: "All of them have expired or were revoked." }),
+			live.view(
+				scan.view(Leases, () =>
+					Empty({ icon: "clock", title: "No leases", text: "All of them have expired or were revoked." }),
+				),
 			),
 		);
 }
