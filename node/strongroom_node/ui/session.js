@@ -77,6 +77,9 @@ function clear(notice, user = session.token && identifyUser()) {
 	notify();
 }
 
+/** End the session without a request, because the server has discarded its token and cannot confirm that. */
+export const discardSession = () => clear("");
+
 /** Tell the session how to find the current page. If the login expires, a page's `draft` is kept for `takeDraft`. */
 export const watchPage = (/** @type {typeof getPage} */ findPage) => (getPage = findPage);
 

@@ -128,6 +128,37 @@ def test_operator_adds_a_secondary_promotes_it_after_a_disaster_and_makes_the_ol
             user.page.close()
 
 
+def test_sites_pages_say_only_what_is_true_after_each_change_of_state(open_tab, tmp_path):
+    with running_ui_sites(tmp_path, 1) as sites:
+        east, west = (open_tab(site.leader().address) for site in (sites.east, sites.west))
+        for tab, site in ((east, sites.east), (west, sites.west)):
+            tab.allow("status of 400", "status of 403", "/v1/sys/problems)")
+            tab.log_in(site.token, f"{DR}status")
+        sites.link()
+        west.expect_text("Following the primary")
+        assert west.page.get_by_placeholder("Your current token").count() == 0
+
+        west.fill("Token", sites.token)
+        west.click("Promote this site")
+        west.expect_text("still accepting writes")
+        sites.set_partitioned(True)
+        west.expect_text("The primary does not respond")
+        assert "still accepting writes" not in west.page.inner_text("main")
+
+        west.click("Promote this site")
+        west.page.get_by_label("to confirm").fill("promote")
+        west.click("Promote")
+        west.expect_text("This site has no backup schedule")
+        sites.set_partitioned(False)
+        east.expect_text("Fenced")
+        west.expect_text("No write was lost")
+        assert "without the last writes" not in east.page.inner_text("main")
+        west.click("Add a schedule")
+        west.expect_title("Backups and drills")
+        for tab in (east, west):
+            tab.page.close()
+
+
 def test_site_is_not_demoted_unless_the_token_and_the_secondary_can_finish_the_switchover(open_tab, tmp_path):
     with running_ui_sites(tmp_path, 1) as sites:
         sites.link()

@@ -1,6 +1,6 @@
 // The sites: link a secondary, watch its lag, and switch over. A secondary has its own screen (see screen.js).
 
-import { loadCapabilities, PREVIEW, read, write } from "../../api.js";
+import { list, loadCapabilities, PREVIEW, read, write } from "../../api.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { watchStatus } from "../../components/live_status.js";
@@ -9,6 +9,8 @@ import { Empty, Page, Section } from "../../components/page.js";
 import { Table } from "../../components/table.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
+import { link as linkTo } from "../../router.js";
+import { discardSession } from "../../session.js";
 import { isClustered } from "../cluster/monitor.js";
 import { estimateLag } from "./lag.js";
 import { createActivation, followPrimary } from "./link.js";
@@ -20,6 +22,8 @@ import { CATCH_UP_MS_MAX, switchOver, switchScreen } from "./switchover.js";
 
 const HISTORY_POLLS_MAX = 1800; // an hour
 const REPORT_INTERVAL_MS = 15_000; // a loss report has up to 7 MiB
+const SCHEDULES = "sys/storage/raft/snapshot-auto/config/";
+const BACKUPS = "sys/storage/raft/snapshot-auto/";
 const ACTIONS = ["enable", "disable", "demote", "secondary-token", "revoke-secondary"].map((name) => `primary/${name}`);
 const REQUESTS = [
 	{ label: "Read the status", method: "GET", path: SITES, cli: ["replication", "status"] },
@@ -28,6 +32,8 @@ const REQUESTS = [
 
 async function loadStatus(state, signal) {
 	const status = await readStatus(signal);
+	// Linking replaces all data, and with it the token.
+	if (state.status?.mode === "disabled" && status.mode === "secondary") return discardSession();
 	if (state.status && (status.mode === "secondary") !== (state.status.mode === "secondary")) return switchScreen();
 	const history = [...state.history, { time: Date.now(), index: status.last_wal }].slice(-HISTORY_POLLS_MAX);
 	Object.assign(state, { status, history: status.mode === "primary" ? history : [] });
@@ -107,8 +113,16 @@ function NoSecondaries(state, addButton) {
 	});
 }
 
+/** A schedule belongs to its site, so a promotion brings none along. `hasSchedule` is null if the token cannot tell. */
+function BackupNotice({ hasSchedule }) {
+	if (hasSchedule === null)
+		return Notice("info", "Backup schedules are not replicated. Make sure that this site has one.");
+	const text = "This site has no backup schedule, because schedules are not replicated. ";
+	return !hasSchedule && Notice("warning", text, h("a", { href: linkTo(BACKUPS) }, "Add a schedule"));
+}
+
 export default async function openSites(page) {
-	const can = await loadCapabilities([...ACTIONS, "secondary/enable", "lost"].map((path) => DR + path));
+	const can = await loadCapabilities([...[...ACTIONS, "secondary/enable", "lost"].map((path) => DR + path), SCHEDULES]);
 	const live = watchStatus(
 		page.signal,
 		() => loadStatus(state, page.signal),
@@ -118,17 +132,24 @@ export default async function openSites(page) {
 		status: null,
 		history: [],
 		report: null,
+		hasSchedule: null,
 		canFollow: await isClustered(), // a single node's storage cannot install a full copy
 		allows: (path) => can(DR + path, "update", "sudo"),
 		refresh: live.refresh,
 	};
-	async function loadReport(options = {}) {
-		if (state.status.timeline > 1 && !state.report?.exact && can(`${DR}lost`, "read"))
+	async function loadPromotion(options = {}) {
+		if (!(state.status.timeline > 1)) return;
+		if (!state.hasSchedule && state.status.mode === "primary" && can(SCHEDULES, "list", "sudo"))
+			state.hasSchedule = await list(SCHEDULES, {}, page.signal, PREVIEW).then(
+				({ keys }) => keys.length > 0,
+				() => null,
+			);
+		if (!state.report?.exact && can(`${DR}lost`, "read"))
 			state.report = await read(`${DR}lost`, {}, page.signal, options).catch(() => state.report);
 	}
 	await live.start();
-	await loadReport();
-	page.every(REPORT_INTERVAL_MS, () => loadReport(PREVIEW));
+	await loadPromotion();
+	page.every(REPORT_INTERVAL_MS, () => loadPromotion(PREVIEW));
 	const activation = createActivation(state, page);
 	const SecondaryPanel = createSecondaryPanel(switchScreen);
 	return () => {
@@ -143,6 +164,7 @@ export default async function openSites(page) {
 				actions: secondaries?.length > 0 && addButton,
 			},
 			live.view(
+				mode === "primary" && state.status.timeline > 1 && BackupNotice(state),
 				activation.view(),
 				mode === "secondary"
 					? SecondaryPanel(state.status)

@@ -10,9 +10,9 @@ import { SecretValue } from "../../components/secret_value.js";
 import { createShownOnce } from "../../components/shown_once.js";
 import { Properties } from "../../components/table.js";
 import { h } from "../../render.js";
+import { discardSession } from "../../session.js";
 import { AccessFields, ActivationField, buildActivation, DR, isConnected } from "./replication.js";
 import { SITES } from "./role.js";
-import { switchScreen } from "./switchover.js";
 
 function requestToken(state) {
 	const form = { name: "", address: "", caFile: "" };
@@ -80,7 +80,7 @@ export function followPrimary() {
 	const form = { activation: "", isForced: false };
 	async function submit() {
 		await write(`${DR}secondary/enable`, { ...buildActivation(form), force: form.isForced });
-		switchScreen();
+		discardSession();
 	}
 	openDialog("Make this cluster a secondary", () =>
 		JobForm(

@@ -29,7 +29,11 @@ const STATES = {
 	copying: ["info", "Copying", "This site is taking a full copy of the primary."],
 	revoked: ["danger", "Revoked", "The primary no longer has the link to this site. Link it again."],
 	idle: ["warning", "Demoted", "Writes and logins fail until another site is promoted. This site then follows it."],
-	fenced: ["danger", "Fenced", "Another site was promoted without the last writes of this one. Link it to that site."],
+	fenced: [
+		"danger",
+		"Fenced",
+		"Another site was promoted. Its Sites page says whether a write of this site was lost. Link this site to it.",
+	],
 	diverged: ["danger", "Diverged", "The primary has lost writes that this site has. Promote this site to keep them."],
 };
 const UNREACHABLE = ["warning", "The primary does not respond", "If it is lost, promote this site."];
@@ -125,7 +129,8 @@ function Details(status) {
 
 /** Return the view of a secondary's status. `onpromoted` receives the token that has promoted the site. */
 export function createSecondaryPanel(onpromoted) {
-	const form = { token: "", force: null };
+	const form = { token: "", force: null, error: null };
+	let shownTitle = "";
 	const Promotion = (status, action, kind) =>
 		JobForm(
 			{
@@ -143,6 +148,9 @@ export function createSecondaryPanel(onpromoted) {
 	return (status) => {
 		const isLost = status.state === "stream-wals" && !isConnected(status.primaries[0]);
 		const [tone, title, text] = isLost ? UNREACHABLE : (STATES[status.state] ?? ["info", status.state, ""]);
+		// The rejection of a promotion describes the state at its time.
+		if (title !== shownTitle) Object.assign(form, { error: null, force: null });
+		shownTitle = title;
 		return [
 			h("div", { "aria-live": "polite" }, Notice(tone, h("strong", null, title), `. ${text}`)),
 			status.state === "idle"
