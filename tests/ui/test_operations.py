@@ -131,12 +131,14 @@ def test_leases_that_a_deny_rule_hides_are_counted(tab, api):
     tab.expect_text("A deny rule in your policies hides")
 
 
-def test_certificates_page_omits_superseded_certificates_and_forbidden_mounts(tab, api):
+def test_certificates_page_omits_superseded_and_revoked_certificates_and_forbidden_mounts(tab, api):
     mount = api.mount("pki")
     api.write(f"{mount}/root/generate/internal", common_name="CA", key_type="ec", ttl="700h")
     api.write(f"{mount}/roles/any", allow_any_name=True, key_type="ec")
     for name, ttl in [("later", "400h"), ("soon", "24h"), ("renewed", "24h"), ("renewed", "600h")]:
         api.write(f"{mount}/issue/any", common_name=name, ttl=ttl)
+    revoked = api.write(f"{mount}/issue/any", common_name="revoked", ttl="24h")["data"]
+    api.write(f"{mount}/revoke", serial_number=revoked["serial_number"])
     tab.switch_token(api.create_token(f'path "{mount}/inventory" {{ capabilities = ["read"] }}'))
     tab.go("sys/certificates")
     expect(tab.page.locator("td a")).to_have_text(["soon", "later", "renewed", "CA"])

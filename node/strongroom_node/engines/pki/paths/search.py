@@ -90,7 +90,7 @@ def _describe_certificate(
         "issuer_id": stored.issuer,
         "role": stored.role,
         "requester": stored.requester,
-        "revoked": engine.view.get_modify_index(REVOKED_PREFIX + serial) > 0,
+        "revoked": _is_revoked(engine, serial),
     }
 
 
@@ -125,14 +125,19 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
             break  # the remaining certificates expire even later
         if expires_too_late or not_after < now:
             continue
-        if request.get("unreplaced", False) and _has_replacement_certificate(
-            engine, certificate, not_after, latest_serials_by_name
+        if request.get("unreplaced", False) and (
+            _is_revoked(engine, serial)
+            or _has_replacement_certificate(engine, certificate, not_after, latest_serials_by_name)
         ):
             continue
         results[format_serial(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
     else:
         next_cursor = ""
     return Response(data={"keys": list(results), "key_info": results, "after": next_cursor})
+
+
+def _is_revoked(engine: PKIEngine, serial: str) -> bool:
+    return engine.view.get_modify_index(REVOKED_PREFIX + serial) > 0
 
 
 def _parse_time_field(request: Request, field: str) -> int:
@@ -183,7 +188,7 @@ def _has_replacement_certificate(
     for serial in latest_serials_by_name[prefix]:
         if serial < earliest_serial_prefix:
             break
-        if serial == own_serial or engine.view.get_modify_index(REVOKED_PREFIX + serial):
+        if serial == own_serial or _is_revoked(engine, serial):
             continue
         if all(engine.view.get_modify_index(f"{NAME_INDEX}{build_name_prefix(name)}/{serial}") for name in names[1:]):
             other = records.decode_certificate(engine.view.get(CERTIFICATE_PREFIX + serial) or b"")
@@ -226,7 +231,7 @@ PATHS = (
             "issuer": Text("Only certificates from this issuer.", query=True),
             "role": Text("Only certificates from this role.", query=True, values_from="roles"),
             "unreplaced": Bool(
-                "Only certificates that have not been replaced by a later one for the same names.", query=True
+                "Only unrevoked certificates that have not been replaced by a later one for the same names.", query=True
             ),
             "after": Text("Cursor to continue from: `after` of the previous response.", query=True),
             "limit": Int("Maximum number of results.", default=100, query=True),

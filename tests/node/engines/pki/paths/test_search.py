@@ -95,7 +95,7 @@ async def test_unreplaced_filter_lists_a_certificate_until_a_successor_covers_al
     complete = await issue("b.example.com,a.example.com,d.example.com", 10)
     assert set(await search_inventory(ca_mount, unreplaced=True, name="example.com")) == {other, complete}
     await ca_mount.request("update", "revoke", {"serial_number": complete})
-    assert old in await search_inventory(ca_mount, unreplaced=True, name="example.com")
+    assert set(await search_inventory(ca_mount, unreplaced=True, name="example.com")) == {old, other, partial}
 
 
 async def test_unreplaced_filter_finds_successors_despite_many_subdomains(ca_mount, issue, monkeypatch):
