@@ -46,6 +46,7 @@ def watch_failover(open_tab, cluster, summary, **options):
     cluster.kill(leader)
     wait_for_new_leader(tab, leader.name)
     expect(find_row(tab, leader)).to_contain_text("Unreachable")
+    assert not re.search("in sync|entr", find_row(tab, leader).inner_text())
     expect(find_row(tab, cluster.leader())).to_contain_text("Leader")
     expect(tab.page.locator("[data-code=node_unreachable]")).to_contain_text(f"Node {leader_id}")
     expect(tab.page.locator(".topbar .health")).to_have_attribute("title", re.compile("down or unreachable"))

@@ -89,6 +89,18 @@ def test_verified_snapshot_is_not_green_while_the_server_cannot_confirm_a_recove
     expect(find_row(tab, name)).to_contain_text(f"Not confirmed{problem}")
 
 
+def test_verdict_has_the_time_of_its_check_and_a_repaired_defect_is_not_shown_as_current(tab, cluster, api, name):
+    first_url = wait_until_recoverable(cluster, api, name)["last_snapshot_url"]
+    Path(first_url.removeprefix("file://")).unlink()
+    status = wait_until_recoverable(cluster, api, name)
+    assert "is missing" in status["last_defect"]
+    tab.go(PAGE)
+    recovery = tab.page.locator("section", has_text="Disaster recovery")
+    assert f"the latest snapshot {first_url} is missing" not in recovery.inner_text()
+    expect(recovery).to_contain_text("has been repaired")
+    expect(find_row(tab, name).locator("p", has_text="Checked").locator("time")).to_have_count(1)
+
+
 def test_failed_retention_is_shown_once_and_beside_its_schedule(tab, cluster, api, name):
     status = wait_until_recoverable(cluster, api, name) | {"last_retention_error": "access denied"}
     response = {"data": status, "warnings": ["expired backups were not deleted: access denied"]}
@@ -172,4 +184,7 @@ def test_nodes_that_share_an_audit_file_have_no_gap_where_a_chain_starts(tab, cl
     tab.go("sys/audit-find?path=sys/policies/*&hours=all")
     expect(tab.page.get_by_text("Searched the log of")).to_have_count(3)
     assert "a new hash chain starts" not in tab.page.locator("main").inner_text()
+    tab.go("sys/audit-find?path=sys/policies&hours=all")
+    tab.click("Search below it")
+    tab.expect_text(f"sys/policies/acl/{cluster.leader().name}")
     api.send("DELETE", "sys/audit/shared")

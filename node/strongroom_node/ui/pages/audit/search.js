@@ -45,6 +45,16 @@ const NoDevice = () =>
 		action: Button({ kind: "primary", href: link(AUDIT_PATH) }, "Set up a device"),
 	});
 
+/** A path without a final slash is searched as one object, but may be a folder. */
+function suggestFolder(query) {
+	if (/[/*]$/.test(query.path)) return {};
+	const action = Button(
+		{ kind: "primary", href: link(FIND, { ...query, path: `${query.path}/*` }) },
+		"Search below it",
+	);
+	return { text: `Only the path ${query.path} itself was searched. It may be a folder.`, action };
+}
+
 function Filters(state) {
 	function onsubmit() {
 		const path = state.path.trim().replace(/\/$/, "/*") || "*"; // a folder alone would match only its listings
@@ -115,6 +125,7 @@ export async function openSearch({ query, signal }, header, can) {
 							Empty({
 								icon: "search",
 								title: `No matching requests in ${progress.gaps.size ? "the available records" : "this period"}`,
+								...suggestFolder(query),
 							}),
 					)
 				: Empty({ icon: "eye", title: "Who accessed a secret?", text }),

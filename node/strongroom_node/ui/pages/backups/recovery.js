@@ -24,6 +24,13 @@ export const dependsOnOneKey = (seals) =>
 const Stack = (items) => h("div", { class: "stack tight" }, items);
 const Help = (...content) => h("p", { class: "help" }, content);
 
+// Its text says "the latest snapshot", which is no longer true once the backup is recoverable again.
+function LastDefect({ recovery_result: result, last_defect: defect, last_defect_time: time }) {
+	if (result !== "good") return Help("The last defect was found ", Time(time), `: ${defect}`);
+	const summary = h("summary", null, "A defect that was found ", Time(time), " has been repaired");
+	return h("details", { class: "help" }, summary, `The check at that time reported: ${defect}`);
+}
+
 function Period({ name, config, status }) {
 	const periods = status.recoverable_periods;
 	const isCurrent = config.archive_log && isRecoverable(status) && !status.last_archive_error;
@@ -38,7 +45,7 @@ function Period({ name, config, status }) {
 			Timeline(periods, isCurrent),
 		],
 		!config.archive_log && Help("Only the times of its snapshots, because it does not archive the log."),
-		status.last_defect && Help("The last defect was found ", Time(status.last_defect_time), `: ${status.last_defect}`),
+		status.last_defect && LastDefect(status),
 		status.last_retention_error && Help(`Expired backups were not deleted: ${status.last_retention_error}`),
 		status.last_gap_time && Help("The log had a gap ", Time(status.last_gap_time), "."),
 		status.recovery_command && CodeBlock(status.recovery_command, "command"),

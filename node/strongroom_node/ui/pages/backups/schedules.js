@@ -51,6 +51,7 @@ function Result({ status }) {
 	return [
 		Verdict(status),
 		status.snapshot_start && [" ", Badge("info", "Saving")],
+		status.recovery_checked_time && h("p", { class: "help" }, "Checked ", Time(status.recovery_checked_time)),
 		status.problems.map((problem) => h("p", { class: "help" }, formatTimesIn(problem))),
 	];
 }

@@ -7,8 +7,8 @@ const NAME_LINES_MAX = 5;
 const LINE_PIXELS = 16;
 const SYMBOLS = { "": "M-7 0h14", ok: "M-7 1l5 4 9-10", warning: "M0-8v9M0 7v.1", danger: "M-6-6l12 12M6-6l-12 12" };
 
-export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
-	if (entries == null) return "unknown";
+export function formatLag({ lag_entries: entries, lag_seconds: seconds, isSilent }) {
+	if (entries == null || isSilent) return "unknown";
 	return entries ? `${pluralize(entries, "entry", "entries")}, ${seconds} s` : "in sync";
 }
 
