@@ -28,6 +28,32 @@ def test_renaming_a_group_that_a_colleague_has_just_given_a_member_shows_the_war
     expect(find_warnings(tab)).to_have_count(0)
 
 
+def test_removing_a_member_and_deleting_the_group_show_no_warning_about_the_pages_requests(tab, api):
+    name = unique("team")
+    members = [api.write("identity/entity", name=f"{name}-{number}")["data"]["id"] for number in range(2)]
+    group = api.write("identity/group", name=name, member_entity_ids=members)["data"]["id"]
+    tab.go(f"identity/group/id/{group}")
+    tab.click(f"Remove {name}-0")
+    tab.click("Remove")
+    tab.expect_status("Removed")
+    assert find_warnings(tab).count() == 0
+    tab.click("Delete")
+    tab.page.get_by_label("to confirm").fill(name)
+    tab.click("Delete")
+    tab.expect_status("Deleted")
+    assert find_warnings(tab).count() == 0
+
+
+def test_guide_that_removes_its_own_mount_shows_no_warning_of_the_trash(tab, api):
+    tab.allow("status of 400")
+    tab.go(f"sys/connect/oidc?mount={unique('sso')}")
+    for label, text in {"Issuer URL": f"{api.address}/v1/none", "Client ID": "a", "Client secret": "b"}.items():
+        tab.fill(label, text)
+    tab.click("Continue")
+    tab.expect_text("The issuer cannot be used")
+    assert find_warnings(tab).count() == 0
+
+
 def test_warning_that_two_responses_have_is_shown_once(tab):
     tab.page.evaluate(SEND, {"method": "POST", "path": "auth/token/create", "body": {"policies": ["missing"]}})
     tab.page.evaluate(SEND, {"method": "POST", "path": "auth/token/create", "body": {"policies": ["missing"]}})

@@ -1,6 +1,7 @@
 // The frame of a handwritten form, and writes that succeed or fail together.
 
 import { h } from "../render.js";
+import { cleanUp } from "../warnings.js";
 import { Button, Field, Notice, Options } from "./basics.js";
 import { WhyDenied } from "./page.js";
 
@@ -81,7 +82,9 @@ export async function runWithRollback(task) {
 		return await task((what, revert) => steps.unshift({ what, revert }));
 	} catch (error) {
 		for (const { what, revert } of steps)
-			await revert().catch(() => (error.message += `\nThe new ${what} remains, because it could not be deleted.`));
+			await cleanUp(revert).catch(
+				() => (error.message += `\nThe new ${what} remains, because it could not be deleted.`),
+			);
 		throw error;
 	}
 }

@@ -8,6 +8,7 @@ import { isEqual } from "../../diff.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
 import { requireUnchanged } from "../../undo.js";
+import { cleanUp } from "../../warnings.js";
 import { ensureMount, parseName } from "./resources.js";
 import { removeFieldNames } from "./test_login.js";
 
@@ -54,7 +55,7 @@ export async function loadAuthMount(page, { title, types }, { name, help, isList
 				throw new Error(`${path} has a configuration already. Choose another path, or reload this page.`);
 			await write(`${path}config`, config);
 		} catch (error) {
-			if (isNew && error.status === 400) await remove(`sys/${path.slice(0, -1)}`).then(refreshMounts);
+			if (isNew && error.status === 400) await cleanUp(() => remove(`sys/${path.slice(0, -1)}`).then(refreshMounts));
 			const reason = error.body?.data?.reason;
 			if (reason) error.message = `The issuer cannot be used: ${removeFieldNames(reason)}`;
 			throw error;

@@ -7,6 +7,7 @@ import { isEmpty } from "../../field_values.js";
 import { createRebase, selectChanges } from "../../merge.js";
 import { invalidateChoices } from "../../references.js";
 import { requireUnchanged } from "../../undo.js";
+import { cleanUp } from "../../warnings.js";
 import { listHolderNames } from "../policies/holders.js";
 import { BASE as POLICIES } from "../policies/store.js";
 
@@ -103,7 +104,7 @@ export function createSaver() {
 	return async (/** @type {(Resource | false | null | undefined)[]} */ candidates, apply = async (_onUndo) => {}) => {
 		const resources = /** @type {Resource[]} */ (candidates.filter(Boolean));
 		for (const resource of resources) if (!updaters.has(resource.path)) await requireUnused(resource);
-		for (; reverts.length; reverts.pop()) await reverts.at(-1)();
+		for (; reverts.length; reverts.pop()) await cleanUp(reverts.at(-1));
 		await runWithRollback(async (onFailure) => {
 			for (const resource of resources) {
 				const { what, path, body } = resource;
@@ -124,6 +125,7 @@ export function createSaver() {
 		});
 		invalidateChoices();
 		for (const path of [...updaters.keys()].reverse())
-			if (!resources.some((resource) => resource.path === path)) await remove(path).then(() => updaters.delete(path));
+			if (!resources.some((resource) => resource.path === path))
+				await cleanUp(() => remove(path).then(() => updaters.delete(path)));
 	};
 }

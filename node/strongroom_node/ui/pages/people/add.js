@@ -10,6 +10,7 @@ import { announce } from "../../components/status.js";
 import { POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
+import { cleanUp } from "../../warnings.js";
 import { PolicyEffect, UnreadableGroups } from "./common.js";
 import {
 	changeMembers,
@@ -223,7 +224,7 @@ async function completePerson(person, isRetry) {
 // A user without its entity could log in without the MFA enforcements of the groups.
 async function rollBack({ id, newUserPath }) {
 	if (newUserPath && (await read(newUserPath))) throw new Error("The user exists.");
-	if (id) await remove(ENTITY + id); // with its alias and memberships
+	if (id) await cleanUp(() => remove(ENTITY + id)); // with its alias and memberships
 }
 
 /** Add a person, and return their ID. If a write's outcome is unknown, the next call completes `state.unfinished`. */

@@ -1,6 +1,6 @@
 // One group: its policies, and its members by name.
 
-import { loadCapabilities, read, remove } from "../../api.js";
+import { loadCapabilities, read, send } from "../../api.js";
 import { Badge, Button, Muted } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section } from "../../components/page.js";
@@ -129,7 +129,7 @@ async function deleteGroup(group) {
 		],
 		action: "Delete",
 		name: group.name,
-		run: () => remove(GROUP + group.id),
+		run: () => send({ method: "DELETE", path: GROUP + group.id, ownWarnings: /^the members of the deleted group.*/ }),
 	});
 	if (!isDone) return;
 	navigate(GROUP);
