@@ -12,16 +12,33 @@ const FACTOR_ERRORS = [
 	[/MFA credentials not supplied or incorrect/, "This passcode is incorrect. Enter the one that your app shows now."],
 ];
 
-/** Return the message for a second factor that the server has rejected. */
-export function explainFactorError({ message }) {
-	const [pattern, text] = FACTOR_ERRORS.find(([candidate]) => candidate.test(message)) ?? [];
+/** @type {[RegExp, string][]} */
+const CREDENTIAL_ERRORS = [
+	// The server gives the same text if the directory rejects its own search account.
+	[
+		/ldap operation failed: failed to bind as user/,
+		"The directory did not accept this login. Check your username and password. If they are right, ask an administrator.",
+	],
+	[/^current_password is wrong/, "The current password is incorrect."],
+	[/Vault login failed\. Expired or missing OAuth state/, "This login has expired. Log in again."],
+	[/Vault login failed\. (.*)/s, "The login with your provider failed. Try again, or tell an administrator this: $1"],
+];
+
+function explain(/** @type {[RegExp, string][]} */ errors, message) {
+	const [pattern, text] = errors.find(([candidate]) => candidate.test(message)) ?? [];
 	return pattern ? message.match(pattern)[0].replace(pattern, text) : message;
 }
+
+/** Return the message for a second factor that the server has rejected. */
+export const explainFactorError = ({ message }) => explain(FACTOR_ERRORS, message);
+
+/** Return the message for a password or a provider's response that the server has rejected. */
+export const explainCredentialError = ({ message }) => explain(CREDENTIAL_ERRORS, message);
 
 /** Return the message for a failed login. The server does not reveal which of the causes applies. */
 export function explainLoginError({ status, message }, /** @type {string} */ type) {
 	if (status === 403 && type === "token") return "This token is invalid or expired, or may not look itself up.";
-	if (message !== "permission denied" || type === "oidc") return message;
+	if (message !== "permission denied" || type === "oidc") return explainCredentialError({ message });
 	return (
 		"This login was denied. After too many wrong passwords, a user is locked out for a while, even with the right one. " +
 		"Try again later, or ask an administrator to check your account and the mount path."

@@ -56,6 +56,32 @@ def test_lockout_is_named_as_a_cause_of_a_denied_login(open_tab, api, userpass):
     expect(tab.page.get_by_role("alert")).to_contain_text("locked out for a while")
 
 
+@pytest.mark.parametrize(
+    ("error", "message"),
+    [
+        ("ldap operation failed: failed to bind as user", "Check your username and password"),
+        ("Vault login failed. Expired or missing OAuth state.", "This login has expired"),
+        ("Vault login failed. Role could not be found", "tell an administrator this: Role could not be found"),
+    ],
+)
+def test_rejection_by_a_directory_or_provider_is_explained(tab, error, message):
+    explain = "async (message) => (await import('/ui/explanations.js')).explainLoginError({status: 400, message})"
+    assert message in tab.page.evaluate(explain, error)
+
+
+def test_wrong_current_password_is_explained(tab, api, userpass):
+    rule = f'path "auth/{userpass}/users/ann/password" {{ capabilities = ["update"] }}'
+    api.write(f"sys/policies/acl/{userpass}", policy=rule)
+    api.write(f"auth/{userpass}/users/ann", token_policies=[userpass])
+    tab.switch_token(api.write(f"auth/{userpass}/login/ann", password="ann-pw")["auth"]["client_token"])
+    tab.allow("status of 400")
+    tab.go("auth/token/lookup-self")
+    for label, text in {"Current password": "wrong", "New password": "new-pw", "Repeat the password": "new-pw"}.items():
+        tab.fill(label, text)
+    tab.click("Change password")
+    expect(tab.page.get_by_role("alert")).to_contain_text("The current password is incorrect.")
+
+
 def test_approval_of_a_request_that_has_disappeared_is_explained(tab, api):
     group = create_control_group(api, '"read"')
     requester = API(api.address, group.requester)

@@ -3,6 +3,7 @@
 import { write } from "../../api.js";
 import { JobForm, TextField } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
+import { explainCredentialError } from "../../explanations.js";
 
 const PASSWORD = { type: "password", autocomplete: "new-password", required: true };
 
@@ -16,7 +17,10 @@ export function createPasswordForm(userPath, action, { needsCurrent, onsaved }) 
 	const state = { current: "", password: "", repeated: "" };
 	async function submit() {
 		if (state.password !== state.repeated) throw new Error("The two passwords differ.");
-		await write(`${userPath}/password`, { password: state.password, current_password: state.current || undefined });
+		const body = { password: state.password, current_password: state.current || undefined };
+		await write(`${userPath}/password`, body).catch((error) => {
+			throw Object.assign(error, { message: explainCredentialError(error) });
+		});
 		Object.assign(state, { current: "", password: "", repeated: "" });
 		announce("Changed the password.");
 		onsaved?.();
