@@ -90,12 +90,11 @@ def test_conflict_in_one_key_stops_the_save_and_is_shown_in_every_review(tab, ap
     assert secret.read() == {"REDIS_URL": "mine", "STRIPE_KEY": "theirs"}
 
 
-@pytest.mark.parametrize("section", ["data", "metadata"])
-def test_deletion_during_an_edit_is_a_conflict(tab, api, section):
+def test_deletion_during_an_edit_is_a_conflict(tab, api):
     secret = Secret(api)
     start_edit(tab, secret)
     dialog = review(tab)
-    secret.colleague.send("DELETE", f"{secret.mount}/{section}/app")
+    secret.colleague.send("DELETE", secret.path)
     tab.click("Save")
     expect(dialog).to_contain_text("Someone deleted the secret")
     assert secret.read() is None
@@ -226,3 +225,44 @@ def test_edit_is_merged_with_a_change_from_after_a_failover(open_tab, tmp_path):
         save(tab)
         assert secret.read() == {"REDIS_URL": "mine", "STRIPE_KEY": "theirs"}
         tab.page.context.close()
+
+
+@pytest.mark.parametrize("theirs", [{"REDIS_URL": "theirs"}, {}])
+def test_conflict_on_one_key_can_keep_their_change_and_save_the_other_keys(tab, api, theirs):
+    secret = Secret(api)
+    start_edit(tab, secret)
+    tab.page.get_by_label("Value 2", exact=True).fill("mine too")
+    secret.write({**theirs, "STRIPE_KEY": "old"})
+    review(tab).get_by_label("Keep their change of REDIS_URL").check()
+    save(tab)
+    assert secret.read() == {**theirs, "STRIPE_KEY": "mine too"}
+
+
+@pytest.mark.parametrize("is_moved", [True, False])
+def test_edit_of_a_secret_that_was_moved_or_removed_creates_a_new_one_only_on_request(tab, api, is_moved):
+    secret = Secret(api)
+    start_edit(tab, secret)
+    dialog = review(tab)
+    if is_moved:
+        api.write("sys/move", **{"from": secret.route, "to": f"{secret.route}-new"})
+    else:
+        api.send("DELETE", f"{secret.mount}/metadata/app")
+    tab.click("Save")
+    expect(dialog).to_contain_text("Someone moved this secret")
+    tab.click("Save")
+    expect(dialog.get_by_label("Create a new secret at this path")).to_be_focused()
+    assert secret.read() is None
+    dialog.get_by_label("Create a new secret at this path").check()
+    save(tab)
+    assert secret.read()["REDIS_URL"] == "mine"
+
+
+def test_new_secret_at_the_path_of_a_deleted_one_names_the_deletion(tab, api):
+    secret = Secret(api)
+    api.send("DELETE", secret.path)
+    tab.allow("status of 400")
+    tab.go(f"{secret.mount}/?view=edit")
+    tab.fill("Path", "app")
+    tab.page.get_by_label("Key 1", exact=True).fill("a")
+    tab.click("Create")
+    expect(tab.page.get_by_role("alert")).to_contain_text("A deleted secret still has this path")

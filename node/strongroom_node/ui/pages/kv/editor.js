@@ -8,7 +8,7 @@ import { link, navigate } from "../../router.js";
 import { takeDraft } from "../../session.js";
 import { confirmWrite, describeConflicts, loadStored } from "./review.js";
 import { createDataState, DataEditor, restoreRow, tryReadData } from "./rows.js";
-import { buildWrite, CubbyholeWarning, isConflict, loadPermissions, locate, saveSecret } from "./store.js";
+import { buildWrite, CubbyholeWarning, isConflict, loadPermissions, locate, readSecret, saveSecret } from "./store.js";
 
 async function createState(location, isFolder) {
 	const base = isFolder ? { before: null, cas: 0 } : await loadStored(location, await loadPermissions(location));
@@ -81,24 +81,64 @@ async function submit(state, secret, isNew) {
 		navigate(secret.path);
 	} catch (error) {
 		if (isNew && isConflict(error))
-			state.errors[document.getElementById("path") ? "path" : "data"] = "A secret already exists at this path.";
+			state.errors[document.getElementById("path") ? "path" : "data"] = await describeTakenPath(secret);
 		else state.errors.request = error;
 	} finally {
 		state.isBusy = false;
 	}
 }
 
+async function describeTakenPath(secret) {
+	const { read: canRead } = await loadPermissions(secret).catch(() => ({ read: false }));
+	const current = canRead && (await readSecret(secret, undefined, { isPreview: true }).catch(() => null));
+	if (current?.data !== null) return "A secret already exists at this path.";
+	const target = h("a", { href: link(secret.path), target: "_blank" }, "Open it in a new tab");
+	return [
+		"A deleted secret still has this path, with its history. ",
+		target,
+		" to undelete it or to write a new version.",
+	];
+}
+
+const GONE =
+	"Someone moved this secret in the meantime, or deleted it with all versions. " +
+	"If it was moved, saving creates a second secret, and the moved one does not get your change.";
+
 // `base` stays what the editor loaded, so that a conflict is shown again in every review.
 function review(base, secret, may, edited) {
-	function plan({ before, cas }) {
+	const declinedKeys = new Set();
+	const isGone = ({ before }) => secret.isVersioned && before === null;
+	const merge = ({ before }) => mergeObjects(base.before?.data ?? {}, edited, before?.data ?? {});
+	function plan(stored) {
+		const { before, cas } = stored;
 		if (before === undefined) {
 			const warning = cas !== base.cas && "Someone else changed the secret in the meantime. Saving replaces that.";
 			return { data: edited, warning };
 		}
+		if (isGone(stored)) return { data: edited, warning: GONE };
 		if (base.before?.data && !before?.data)
 			return { data: edited, warning: "Someone deleted the secret in the meantime. Saving creates it again." };
-		const { merged, conflicts } = mergeObjects(base.before?.data ?? {}, edited, before?.data ?? {});
-		return { data: merged, warning: describeConflicts(conflicts) };
+		const { merged, conflicts } = merge(stored);
+		const data = new Map(Object.entries(merged));
+		for (const key of conflicts.filter((each) => declinedKeys.has(each))) {
+			if (Object.hasOwn(before.data, key)) data.set(key, before.data[key]);
+			else data.delete(key);
+		}
+		const warning = describeConflicts(conflicts.filter((key) => !declinedKeys.has(key)));
+		return { data: Object.fromEntries(data), warning };
 	}
-	return confirmWrite(secret, may, { title: "Review changes", action: "Save", known: base, plan });
+	const KeepTheirs = (key, index) =>
+		Field({
+			id: `keep-theirs-${index}`,
+			type: "checkbox",
+			label: ["Keep their change of ", h("code", null, key)],
+			checked: declinedKeys.has(key),
+			onchange: () => declinedKeys.delete(key) || declinedKeys.add(key),
+		});
+	function Input(stored) {
+		if (isGone(stored))
+			return Field({ id: "create-again", type: "checkbox", required: true, label: "Create a new secret at this path" });
+		return stored.before?.data && merge(stored).conflicts.map(KeepTheirs);
+	}
+	return confirmWrite(secret, may, { title: "Review changes", action: "Save", known: base, plan, Input });
 }
