@@ -2,7 +2,7 @@
 
 import { loadCapabilities, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
-import { Badge, Button, Muted } from "../../components/basics.js";
+import { Badge, Button, Muted, Notice } from "../../components/basics.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Reference, References } from "../../components/picker.js";
 import { Value } from "../../components/record.js";
@@ -12,6 +12,7 @@ import { Properties, Table } from "../../components/table.js";
 import { GROUPS, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
+import { session } from "../../session.js";
 import { REVOKE_OWNER } from "../leases.js";
 import { openPersonMFA } from "../mfa/person.js";
 import { AllOperations, UnreadableGroups } from "./common.js";
@@ -87,6 +88,9 @@ export async function openPerson({ path, signal }) {
 						),
 				],
 			},
+			entity.id === session.token.entity_id &&
+				!can(path, "update") &&
+				Notice("info", "This is you, and your policies do not let you edit yourself. Ask another administrator."),
 			mfa.Warning(),
 			Properties([
 				["Groups", References(GROUPS, entity.direct_group_ids)],

@@ -12,6 +12,8 @@ import { h } from "../../render.js";
 import { navigate, reload } from "../../router.js";
 import { session } from "../../session.js";
 import { revokeOwners } from "../leases.js";
+import { BASE as POLICY } from "../policies/store.js";
+import { listOwnPolicies } from "../policies/suggested_rule.js";
 import { PolicyEffect, UnreadableGroups } from "./common.js";
 import {
 	changeMembers,
@@ -143,10 +145,11 @@ export async function revokeTokens(entity) {
 export async function deletePerson(entity, canReadPlan) {
 	const plan = canReadPlan ? await read(OFFBOARD + entity.id, { report: false }) : null;
 	const userPaths = entity.aliases.map(findUserPath).filter(Boolean);
+	const policies = await listOwnPolicies(entity);
 	const isDone = await confirmAction({
 		title: `Delete ${formatName(entity)}?`,
 		text: [
-			`This deletes ${["the entity with its memberships and MFA secrets", ...userPaths].join(", and ")}.`,
+			`This deletes ${["the entity with its memberships and MFA secrets", ...userPaths, ...policies.map((name) => `their own policy ${name}`)].join(", and ")}.`,
 			` The tokens of their logins are rejected, and the leased secrets of their personal logins are revoked.${describeSelf(entity)}`,
 			userPaths.length < entity.aliases.length &&
 				" Their other logins still work, and create a new entity. To block those, disable the person instead.",
@@ -158,6 +161,7 @@ export async function deletePerson(entity, canReadPlan) {
 			// A user without its entity could log in without the entity's MFA enforcements.
 			for (const path of userPaths) await remove(path);
 			await remove(ENTITY + entity.id);
+			for (const name of policies) await remove(POLICY + name);
 		},
 	});
 	if (!isDone) return;

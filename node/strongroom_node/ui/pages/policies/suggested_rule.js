@@ -34,6 +34,16 @@ async function findOwnPolicy(entityID) {
 	};
 }
 
+/** Return the policies that were created for an entity, that nothing else names, and that the token may delete. */
+export async function listOwnPolicies(entity) {
+	const names = entity.policies.filter(
+		(name) => name.startsWith("only-") && name.endsWith(`-${entity.id.slice(0, 8)}`),
+	);
+	const can = await loadCapabilities(names.map((name) => BASE + name));
+	const holders = await Promise.all(names.map((name) => listHolderNames(name, `identity/entity/name/${entity.name}`)));
+	return names.filter((name, index) => can(BASE + name, "delete") && holders[index]?.length === 0);
+}
+
 /**
  * Return the policies to which the token can add a rule for a caller: first the entity's own, if it has an entity.
  * @type {(names: string[], entityID?: string) => Promise<Target[]>}

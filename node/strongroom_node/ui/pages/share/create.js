@@ -134,7 +134,7 @@ const ShareLink = (state, action, afterWithdrawal) =>
 export async function openShareDialog({ name, mount, api }, keys, readValues, version) {
 	const state = createState(mount.type === "cubbyhole" ? "" : api.data, version); // a cubbyhole has no audit view
 	const OpenLinks = state.source ? await loadOpenLinks(state.source) : () => null;
-	const chosen = new Set(keys);
+	const chosen = new Set(keys.length === 1 ? keys : []);
 	async function readData() {
 		if (!chosen.size) throw new Error("Choose at least one key.");
 		const data = await readValues();
