@@ -46,7 +46,6 @@ def watch_failover(open_tab, cluster, summary, **options):
     cluster.kill(leader)
     wait_for_new_leader(tab, leader.name)
     expect(find_row(tab, leader)).to_contain_text("Unreachable")
-    assert not re.search("in sync|entr", find_row(tab, leader).inner_text())
     expect(find_row(tab, cluster.leader())).to_contain_text("Leader")
     expect(tab.page.locator("[data-code=node_unreachable]")).to_contain_text(f"Node {leader_id}")
     expect(tab.page.locator(".topbar .health")).to_have_attribute("title", re.compile("down or unreachable"))
@@ -215,4 +214,16 @@ def test_an_operator_steps_the_leader_down_removes_a_node_and_seals_one(open_tab
         tab.click("Seal")
         expect(tab.page.get_by_label("Unseal key share")).to_be_visible()
         assert [node.request("GET", "sys/seal-status").body["sealed"] for node in (first, second)] == [True, False]
+        tab.page.close()
+
+
+def test_killed_standby_has_no_lag(open_tab, tmp_path):
+    with running_ui_cluster(tmp_path) as cluster:
+        standby = cluster.standbys()[0]
+        tab = open_tab(cluster.leader().address)
+        tab.log_in(cluster.token, "sys/ha-status")
+        expect(find_row(tab, standby)).to_contain_text("in sync")
+        cluster.kill(standby)
+        expect(find_row(tab, standby)).to_contain_text("Unreachable")
+        assert not re.search("in sync|entr", find_row(tab, standby).inner_text())
         tab.page.close()

@@ -25,6 +25,11 @@ const COUNTS = {
 const REVOCATION_COUNTS = ["revoking", "revocations_failing"];
 const PENDING_INTERVAL_MS = 2000;
 const SCAN_DELAY_FACTOR = 10; // an open page keeps the server scanning for at most a tenth of the time
+const NO_LEASES = [
+	"All of them have expired or were revoked. Until its own revocation succeeds, a secret of a revoked token is listed under ",
+	h("code", null, "unknown"),
+	".",
+];
 const names = new Map(); // by owner ID; only the list has them, and it costs a scan of all leases
 
 function scanOwners(signal) {
@@ -223,11 +228,7 @@ async function openOwner({ path, signal }, id) {
 	return () =>
 		Page(
 			{ title: names.get(id) ?? id, crumbs: [[BASE, BASE], [id]], actions: Actions(), requests },
-			live.view(
-				scan.view(Leases, () =>
-					Empty({ icon: "clock", title: "No leases", text: "All of them have expired or were revoked." }),
-				),
-			),
+			live.view(scan.view(Leases, () => Empty({ icon: "clock", title: "No leases", text: NO_LEASES }))),
 		);
 }
 
