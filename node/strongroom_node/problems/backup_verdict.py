@@ -55,6 +55,13 @@ def describe_failed_drill(end_time: str, problem: str) -> str:
     return f"the recovery drill of {end_time} failed: {problem}"
 
 
+def _describe_earlier_defect(status: Mapping[str, Any]) -> str:
+    """Describe the last defect in the past tense, because its snapshot is usually no longer the latest."""
+    defect = status["last_defect"].replace("the latest snapshot", "the snapshot").replace(" is missing", " was missing")
+    outcome = ", and has been repaired" if status.get("recovery_result") == GOOD else ""
+    return f"a defect was found at {status['last_defect_time']}{outcome}: {defect}"
+
+
 def _list_problems(status: Mapping[str, Any], now: float) -> Iterator[str]:
     yield status.get("recovery_error", "this server does not check its backups")
     if is_paused(status):
@@ -73,7 +80,7 @@ def _list_problems(status: Mapping[str, Any], now: float) -> Iterator[str]:
         status.get("last_defect") and _compute_age(status["last_defect_time"], now) < RECENT_DEFECT_SECONDS
     )
     if is_defect_recent and status["last_defect"] != status["recovery_error"]:
-        yield f"a defect was found at {status['last_defect_time']}: {status['last_defect']}"
+        yield _describe_earlier_defect(status)
     if status.get("in_storage_directory"):
         yield _IN_STORAGE_DIRECTORY
 

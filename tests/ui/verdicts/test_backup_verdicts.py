@@ -86,7 +86,7 @@ def test_verified_snapshot_is_not_green_while_the_server_cannot_confirm_a_recove
     assert status["verified_result"] == "good"
     tab.page.route(f"**/status/{name}", lambda route: route.fulfill(json={"data": status}))
     tab.go(PAGE)
-    expect(find_row(tab, name)).to_contain_text(f"Not confirmed{problem}")
+    expect(find_row(tab, name)).to_contain_text(re.compile(f"Not confirmed.*{problem}"))
 
 
 def test_verdict_has_the_time_of_its_check_and_a_repaired_defect_is_not_shown_as_current(tab, cluster, api, name):
@@ -96,7 +96,8 @@ def test_verdict_has_the_time_of_its_check_and_a_repaired_defect_is_not_shown_as
     assert "is missing" in status["last_defect"]
     tab.go(PAGE)
     recovery = tab.page.locator("section", has_text="Disaster recovery")
-    assert f"the latest snapshot {first_url} is missing" not in recovery.inner_text()
+    assert "is missing" not in tab.page.inner_text("main")
+    expect(find_row(tab, name)).to_contain_text(f"has been repaired: the snapshot {first_url} was missing")
     expect(recovery).to_contain_text("has been repaired")
     expect(find_row(tab, name).locator("p", has_text="Checked").locator("time")).to_have_count(1)
 
