@@ -1,4 +1,4 @@
-"""The list of event types is complete, and tells which patterns cannot match."""
+"""The list of event types is complete, and shows which patterns cannot match."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""`sys/trash` tells a caller which of the secrets that it may delete are synced."""
+"""`sys/trash` lists the synced secrets that a caller may delete."""
 
 import pytest
 from support.harness.kv_tools import create_token

@@ -28,6 +28,7 @@ def test_revocation_while_the_database_is_down_appears_with_its_error(tab, api, 
     owner_id = tab.page.url.rpartition("/")[2]
     [error] = filter(None, (lease["revocation_error"] for lease in api.read(f"sys/leases/owners/{owner_id}")["leases"]))
     tab.expect_text(error)
-    assert "fails: " in run_command(api, tmp_path, f"strongroom lease owners {owner_id} 2>&1", api.token)
+    command = f"strongroom lease owners -format=table {owner_id} 2>&1"
+    assert f"1 lease fails: {error}" in run_command(api, tmp_path, command, api.token)
     api.write(f"sys/leases/revoke-force/{mount}")
     expect(tab.page.get_by_text("Revocation failing")).to_have_count(0)
