@@ -2,9 +2,11 @@
 
 import { PREVIEW, read } from "../../api.js";
 import { formatNames } from "../../format.js";
+import { session } from "../../session.js";
 
 /** Return the synced secrets at `path`, a secret or a folder, that the token may delete. 0.10.0 names none. */
 export async function listSyncedPaths(/** @type {string} */ path) {
+	if (session.token.num_uses) return []; // the server rejects this request of a token with limited uses
 	const outlook = await read("sys/trash", { kind: "secret", path }, null, PREVIEW).catch(() => null);
 	return outlook?.synced_paths ?? [];
 }
