@@ -215,3 +215,15 @@ def test_an_operator_steps_the_leader_down_removes_a_node_and_seals_one(open_tab
         expect(tab.page.get_by_label("Unseal key share")).to_be_visible()
         assert [node.request("GET", "sys/seal-status").body["sealed"] for node in (first, second)] == [True, False]
         tab.page.close()
+
+
+def test_killed_standby_has_no_lag(open_tab, tmp_path):
+    with running_ui_cluster(tmp_path) as cluster:
+        standby = cluster.standbys()[0]
+        tab = open_tab(cluster.leader().address)
+        tab.log_in(cluster.token, "sys/ha-status")
+        expect(find_row(tab, standby)).to_contain_text("in sync")
+        cluster.kill(standby)
+        expect(find_row(tab, standby)).to_contain_text("Unreachable")
+        assert not re.search("in sync|entr", find_row(tab, standby).inner_text())
+        tab.page.close()
