@@ -37,6 +37,7 @@ this health state when it stops being active. `retry_revocations` lets the next 
 A login needs no token, and its input may be what makes a system fail, stall or throttle. So an auth method does not
 track its logins' calls, but declares `EngineType.create_probe`. After a login has failed on any node with
 SystemUnreachable, UpstreamFailed or LoginSystemFailed, or was canceled, the active node tracks a call of that `Probe`.
+A successful login counts as a successful call.
 """
 
 from collections.abc import Awaitable, Callable

@@ -59,8 +59,6 @@ class ExternalSystem:
     ) -> None:
         self.state, self.state_changed_at, self.error = "unused", 0.0, ""
         self.requests_waiting = 0
-        self.is_probe_requested = False
-        """Whether a login has succeeded since the probe of an auth method's system has failed."""
         kind = "the HSM or KMS" if mount.type == "system" else mount.type  # `sys/` owns the external keys
         self._display_name = f'{kind} "{name or mount.path}"'
         self._labels = (
@@ -83,10 +81,8 @@ class ExternalSystem:
         return self.state in {STATE_UNREACHABLE, STATE_REJECTED}
 
     def record_login(self) -> None:
-        """Record a successful login. It may have used cached keys, so only a probe ends a failure."""
-        self.is_probe_requested = self.is_failing
-        if self.state == "unused":
-            self._set_state("ok", "")
+        """Record a successful login. It ends a failure, because a probe can fail while logins work."""
+        self._record_response("ok")
 
     def require_reachable(self) -> None:
         """Raise SystemUnreachable while the system is unreachable. One caller is let through when a probe is due."""

@@ -114,13 +114,10 @@ class ConnectionChecks:
 
 
 def _is_retry_due(system: ExternalSystem, now: float, age_seconds: float) -> bool:
-    if system.is_probe_requested or age_seconds >= REJECTED_INTERVAL_SECONDS:
-        return True
-    return system.next_probe_time is not None and now >= system.next_probe_time
+    return age_seconds >= REJECTED_INTERVAL_SECONDS if system.next_probe_time is None else now >= system.next_probe_time
 
 
 async def _track_probe(system: ExternalSystem, probe: Probe) -> None:
-    system.is_probe_requested = False
     with system.track_call("probe"), suppress(SystemThrottled):  # callers without a token can exhaust a rate limit
         async with asyncio.timeout(PROBE_TIMEOUT_SECONDS):
             await probe()
