@@ -1,5 +1,6 @@
 """Remember the auth mounts at which a login has just failed in a way that an outage would explain."""
 
+from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
@@ -17,11 +18,13 @@ class FailedLogins:
         self._times: dict[str, float] = {}
 
     def record(self, mount_path: str) -> None:
-        """Record a failure."""
+        """Record a failure. If there is no room, evict the oldest one of the tenant that has the most."""
         self._times.pop(mount_path, None)
         self._times[mount_path] = self._now()
         if len(self._times) > MOUNTS_MAX:
-            del self._times[next(iter(self._times))]
+            # The first segment is a top-level namespace, or "auth" for the root namespace.
+            ((tenant, _),) = Counter(path.partition("/")[0] for path in self._times).most_common(1)
+            del self._times[next(path for path in self._times if path.partition("/")[0] == tenant)]
 
     def list_recent(self) -> dict[str, float]:
         """Return the times of the recent failures by mount."""

@@ -234,26 +234,35 @@ async def test_radius_server_is_reported_only_if_it_ignores_the_probe_too(node, 
         assert [mount for mount, _ in await list_down(node)] == ["auth/a/"]
 
 
-async def test_successful_login_ends_a_rejection_with_the_next_probe(node):
+async def test_successful_login_ends_the_problem_although_the_server_ignores_the_probe(node, monkeypatch):
+    monkeypatch.setattr(radius_probe, "_TIMEOUT_SECONDS", 0.01)
     async with running_fake_radius() as server:
         await enable(node, "radius", host="127.0.0.1", port=server.port, secret=SECRET)
-        components = node.core.components
-        components.connections.get_system(components.mounts.all()["auth/a/"], "")._set_state("refused", "no")
+        respond_to_user = server.respond
+        server.respond = lambda _request: []
         node.core.host.metrics.record_failed_login("auth/a/")
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(connections, "_track_probe", lambda *_: asyncio.sleep(0))
-            assert await list_down(node)
         assert await list_down(node)
-        await node.request("update", "auth/a/login/ann", "", password="ann-pw")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(server, "respond", respond_to_user)
+            await node.request("update", "auth/a/login/ann", "", password="ann-pw")
         assert await list_down(node) == []
+        assert await list_down(node, 3600) == []
+
+
+@pytest.mark.parametrize("bystander", ["auth/ldap/", "team/auth/ldap/"])
+def test_failed_logins_of_one_tenant_displace_none_of_another_or_of_the_root_namespace(bystander):
+    failures = FailedLogins(lambda: 0)
+    for path in (bystander, *(f"team2/child{number}/auth/a/" for number in range(2 * MOUNTS_MAX))):
+        failures.record(path)
+    assert bystander in failures.list_recent()
 
 
 def test_failed_logins_are_bounded_and_expire():
     clock = SimpleNamespace(now=0)
     failures = FailedLogins(lambda: clock.now)
     for path in ("kept", *map(str, range(MOUNTS_MAX - 1)), "kept", "new"):
-        failures.record(path)
-    assert (len(failures.list_recent()), "kept" in failures.list_recent()) == (MOUNTS_MAX, True)
+        failures.record(f"auth/{path}/")
+    assert (len(failures.list_recent()), "auth/kept/" in failures.list_recent()) == (MOUNTS_MAX, True)
     clock.now = TTL_SECONDS
     assert failures.list_recent() == {}
 
