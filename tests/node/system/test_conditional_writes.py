@@ -127,6 +127,14 @@ async def test_change_while_the_handler_awaits_is_detected(node):
     assert (await node.request("read", path)).data["token_policies"] == ["deny"]
 
 
+async def test_transit_key_is_configured_onto_the_tag_of_its_read(node):
+    await node.request("update", "sys/mounts/transit", type="transit")
+    await node.request("update", "transit/keys/a")
+    headers = await read_tag(node, "transit/keys/a")
+    await node.request("update", "transit/keys/a/config", headers=headers, deletion_allowed=True)
+    assert isinstance(await node.expect_error("update", "transit/keys/a/config", headers=headers), PreconditionFailed)
+
+
 async def test_tag_covers_hidden_fields_and_does_not_confirm_a_guess(node):
     await node.request("update", "sys/auth/ldap", type="ldap")
     tags = set()

@@ -136,6 +136,7 @@ PATHS = (
             "auto_rotate_period": Duration("Time between automatic rotations: at least an hour, or 0 for never."),
         },
         update=configure,
+        locate_version=KEYS.locate_version,
         response_fields=responses.KEY,
         help="Configure a key.",
     ),
