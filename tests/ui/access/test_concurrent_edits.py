@@ -188,25 +188,12 @@ def test_policy_editor_merges_by_rule_and_reviews_again_after_a_change_during_th
     assert {each: granted[each] for each in expected} == expected
 
 
-def save_just_before(tab, path, save):
-    """Let a colleague save after the page's last read of a record, and before its write arrives."""
-    pending = [save]
-
-    def intercept(route):
-        if route.request.method == "POST" and pending:
-            pending.pop()()
-        route.continue_()
-
-    tab.page.route(f"**/v1/{path}", intercept)
-    tab.allow("status of 412", "status of 400")
-
-
 def test_policy_keeps_a_deny_that_is_saved_at_the_same_moment(tab, api):
     path, dialog = f"sys/policies/acl/{unique('shared')}", tab.page.get_by_role("dialog")
     api.write(path, policy=rule("a", "read"))
     tab.go(f"{path}?view=edit")
     tab.fill("Rules", rule("a", "read") + rule("mine", "read"))
-    save_just_before(tab, path, lambda: api.write(path, policy=rule("a", "read") + rule("theirs", "deny")))
+    tab.save_just_before(path, lambda: api.write(path, policy=rule("a", "read") + rule("theirs", "deny")))
     tab.click("Review changes")
     tab.click("Save")
     expect(dialog).to_contain_text("Both changes are kept")
@@ -222,7 +209,7 @@ def test_group_or_person_keeps_a_removal_that_is_saved_at_the_same_moment(tab, a
     tab.go(path)
     tab.click("Edit")
     pick(tab, label, "mine")
-    save_just_before(tab, path, lambda: api.write(path, policies=["kept"]))
+    tab.save_just_before(path, lambda: api.write(path, policies=["kept"]))
     tab.click("Save")
     tab.expect_status("Saved")
     assert sorted(api.read(path)["policies"]) == ["kept", "mine"]
@@ -236,7 +223,7 @@ def test_member_that_is_removed_at_the_same_moment_does_not_return(tab, api):
     tab.go(f"identity/entity/id/{joiner}")
     tab.click("Edit")
     pick(tab, "Groups", name)
-    save_just_before(tab, path, lambda: api.write(path, member_entity_ids=[]))
+    tab.save_just_before(path, lambda: api.write(path, member_entity_ids=[]))
     tab.click("Save")
     tab.expect_status("Saved")
     assert api.read(path)["member_entity_ids"] == [joiner]
@@ -247,7 +234,7 @@ def test_role_keeps_a_change_that_is_saved_at_the_same_moment(tab, api):
     api.write(path, allowed_domains="a.example", allow_subdomains=True)
     tab.go(f"{path}?view=edit")
     tab.fill("Allowed domains", "a.example, mine.example")
-    save_just_before(tab, path, lambda: api.write(path, allowed_domains="a.example", allow_subdomains=False))
+    tab.save_just_before(path, lambda: api.write(path, allowed_domains="a.example", allow_subdomains=False))
     tab.click("Save")
     tab.expect_title("web")
     role = api.read(path)
@@ -257,7 +244,36 @@ def test_role_keeps_a_change_that_is_saved_at_the_same_moment(tab, api):
 def test_new_role_does_not_replace_one_that_is_created_at_the_same_moment(tab, api):
     path = f"auth/approle/role/{unique('web')}"
     tab.go(f"{path}?view=edit")
-    save_just_before(tab, path, lambda: api.write(path, token_policies="theirs"))
+    tab.save_just_before(path, lambda: api.write(path, token_policies="theirs"))
     tab.click("Create")
     tab.expect_text("already exists")
     assert api.read(path)["token_policies"] == ["theirs"]
+
+
+def test_transit_key_is_saved_through_its_config_path_onto_the_version_that_was_read(tab, api):
+    path = f"{api.mount('transit')}/keys/orders"
+    api.write(path)
+    tab.go(f"{path}?view=edit")
+    tab.fill("Auto rotate period", "48h")
+    tab.save_just_before(f"{path}/config", lambda: api.write(f"{path}/config", auto_rotate_period="24h"))
+    tab.click("Save")
+    tab.click(OVERWRITE)
+    tab.expect_status("Saved orders")
+    assert api.read(path)["auto_rotate_period"] == 48 * 3600
+
+
+@pytest.mark.parametrize(
+    ("path", "field", "value"),
+    [("sys/policies/acl/shop", "policy", rule("theirs", "deny")), ("auth/approle/role/shop", "token_ttl", 77)],
+    ids=["policy", "role"],
+)
+def test_guide_does_not_replace_what_is_created_at_the_same_moment(tab, api, path, field, value):
+    team = api.create_namespace()
+    team.write("sys/mounts/secret", type="kv-v2")
+    tab.go(f"sys/connect/application?namespace={team.namespace}")
+    tab.fill("Name", "shop")
+    tab.fill("Secret or folder in secret/", "shop/")
+    tab.save_just_before(path, lambda: team.write(path, **{field: value}))
+    tab.click("Create role")
+    tab.expect_text("already exists")
+    assert team.read(path)[field] == value

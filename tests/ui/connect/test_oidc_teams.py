@@ -127,6 +127,17 @@ def test_roles_for_single_teams_keep_working_and_no_other_team_gains_their_polic
 
 
 @pytest.mark.usefixtures("existing_mount")
+def test_conversion_does_not_replace_a_change_that_is_saved_at_the_same_moment(guide):
+    write_team_role(guide, "dev")
+    guide.open("oidc")
+    guide.advance("Continue", "Access")
+    guide.fill({"Team name": "data", "Secret or folder in secret/": "data/", "Group": "data"})
+    guide.tab.save_just_before("auth/oidc/role/dev", lambda: write_team_role(guide, "dev", token_ttl="5m"))
+    guide.expect_error("Save team", "has changed since it was read")
+    assert guide.api.read("auth/oidc/role/dev")["token_ttl"] == 300
+
+
+@pytest.mark.usefixtures("existing_mount")
 def test_a_role_for_everyone_keeps_its_settings_and_going_back_keeps_later_changes(guide, provider):
     write_team_role(guide, "dev", groups_claim="", bound_claims={}, user_claim="sub", claim_mappings={"email": "email"})
     guide.open("oidc")

@@ -8,14 +8,14 @@ import shutil
 import ssl
 import urllib.error
 import urllib.request
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, Route, expect, sync_playwright
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 TIMEOUT_MS = int(os.environ.get("STRONGROOM_UI_TIMEOUT_MS", "60000"))  # the default allows for a busy machine
@@ -140,6 +140,18 @@ class Tab:
     def allow(self, *texts: str) -> None:
         """Permit console errors that contain one of the texts, such as `status of 403`."""
         self.allowed += texts
+
+    def save_just_before(self, path: str, save: Callable[[], object]) -> None:
+        """Let a colleague save after the page's last read of a record, and before its write arrives."""
+        pending = [save]
+
+        def intercept(route: Route) -> None:
+            if route.request.method == "POST" and pending:
+                pending.pop()()
+            route.continue_()
+
+        self.page.route(f"**/v1/{path}", intercept)
+        self.allow("status of 412", "status of 400")
 
     def list_unexpected(self) -> list[str]:
         return [problem for problem in self.problems if not any(text in problem for text in self.allowed)]

@@ -1,6 +1,6 @@
 // Add a team to an OIDC mount, and convert a mount that has one role for each team.
 
-import { list, read, write } from "../../api.js";
+import { list, read, writeOnto } from "../../api.js";
 import { runWithRollback } from "../../components/job_form.js";
 import { mapConcurrently } from "../../concurrency.js";
 import { grantToGroup } from "./external_group.js";
@@ -52,8 +52,7 @@ const convertTeamRoles = (mountPath, shared, others) =>
 		for (const team of teams) await grantToGroup(team, onFailure);
 		const groups = teams.map(({ alias }) => alias);
 		const converted = { ...admitGroups(selectFields(shared.role), groups), token_policies: [] };
-		await write(`${mountPath}role/${shared.name}`, converted);
-		return converted;
+		await writeOnto(shared.role, `${mountPath}role/${shared.name}`, converted);
 	});
 
 /**
@@ -67,10 +66,13 @@ export async function addTeam({ mountPath, roleName, name, group, policies, sett
 	if (role) checkExtensible(roleName, role, settings.groupsClaim || "groups");
 	if (isTeamRole(role)) checkConvertible(roleName, role, roles);
 	others = others.filter((other) => merged.includes(other.name));
-	if (isTeamRole(role)) role = await convertTeamRoles(mountPath, { name: roleName, role }, others);
+	const path = `${mountPath}role/${roleName}`;
+	if (isTeamRole(role)) {
+		await convertTeamRoles(mountPath, { name: roleName, role }, others);
+		role = await read(path);
+	}
 	if (group !== null) await grantToGroup({ mountPath, alias: group, name, policies }, onUndo);
 	const base = role ? extendRole(role, settings) : buildRole(settings);
 	const body = group === null ? admitEveryone(base, policies) : admitGroups(base, [group]);
-	const resource = { what: `role ${roleName}`, path: `${mountPath}role/${roleName}`, body, basis: role };
-	await updateShared(resource, role && selectFields(role), onUndo);
+	await updateShared({ what: `role ${roleName}`, path, body, basis: role }, role && selectFields(role), onUndo);
 }

@@ -8,7 +8,7 @@ import { createRebase, retryIfChanged, selectChanges } from "../../merge.js";
 import { invalidateChoices } from "../../references.js";
 import { requireUnchanged } from "../../undo.js";
 import { listHolderNames } from "../policies/holders.js";
-import { BASE as POLICIES } from "../policies/store.js";
+import { BASE as POLICIES, replaceText } from "../policies/store.js";
 
 /** @typedef {{what: string, path: string, body: object}} Resource `what` names it in messages: "policy shop". */
 /** @typedef {(what: string, revert: () => Promise<unknown>) => void} OnUndo Registers how to revert a change. */
@@ -79,6 +79,12 @@ async function requireUnused({ what, path }) {
 		);
 }
 
+/** Write a policy or a role onto `basis`, the record as it was read, or null for a new one. */
+const writeResource = (basis, path, body) =>
+	path.startsWith(POLICIES)
+		? replaceText(path.slice(POLICIES.length), basis?.policy ?? null, body.policy)
+		: writeOnto(basis, path, body);
+
 /** Return a function that writes a later body of a resource that was just written, and keeps what others change. */
 async function createUpdater({ what, path, body: written }) {
 	// The guide's own lists are the base, because they lack what a colleague added before an earlier update.
@@ -89,7 +95,7 @@ async function createUpdater({ what, path, body: written }) {
 		const { changes, current } = await rebase(selectChanges(written, body));
 		// Some roles reset a field that a write omits.
 		const unchanged = Object.keys(body).map((key) => [key, current[key] ?? body[key]]);
-		if (!isEmpty(changes)) await writeOnto(current, path, { ...Object.fromEntries(unchanged), ...changes });
+		if (!isEmpty(changes)) await writeResource(current, path, { ...Object.fromEntries(unchanged), ...changes });
 	}
 	return (body) => retryIfChanged(() => update(body));
 }
@@ -112,7 +118,7 @@ export function createSaver() {
 				if (updaters.has(path)) {
 					await updaters.get(path)(body);
 				} else {
-					await write(path, body);
+					await writeResource(null, path, body);
 					onFailure(what, () => remove(path).then(() => updaters.delete(path)));
 				}
 				updaters.set(path, await createUpdater(resource));

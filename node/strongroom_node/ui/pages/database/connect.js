@@ -88,7 +88,7 @@ export function openConnect(page, isFirst) {
 		const name = state.name.trim();
 		if ((await loadCapabilities([request.path]))(request.path, "read"))
 			await requireUnchanged(() => read(request.path), null, name);
-		await send(request).catch((error) => {
+		await send({ ...request, basis: null }).catch((error) => {
 			throw Object.assign(error, { message: error.message.replace(VAULT_PREFIX, "The connection was not saved: ") });
 		});
 		state.isSaved = true;
