@@ -13,6 +13,7 @@ from strongroom_node.sdk.errors import (
     InvalidToken,
     NotFound,
     PermissionDenied,
+    PreconditionFailed,
     RequestTooLarge,
     TooManyRequests,
     Unavailable,
@@ -388,3 +389,19 @@ async def test_approved_request_is_authorized_again_as_the_request_that_it_equal
         await team.policy("gated", broad_rule + team.build_rule("ssh/config/ca", approvals=3))
         with pytest.raises(BadRequest, match="the required approvals have changed"):
             await team.unwrap(pending)
+
+
+async def test_precondition_is_checked_when_the_approved_request_runs(team):
+    path = "auth/token/roles/web"
+    await team.root(path)
+    await team.policy("gated", team.build_rule(path))
+    headers = {"If-Match": (await team.send("root", "read", path)).headers["ETag"]}
+    first, second = [
+        await team.defer("alice", "update", path, headers=headers, path_suffix=name) for name in ("one", "two")
+    ]
+    for pending in (first, second):
+        await team.approve(pending)
+    await team.unwrap(first)
+    with pytest.raises(PreconditionFailed):
+        await team.unwrap(second)
+    assert (await team.send("root", "read", path)).data["path_suffix"] == "one"
