@@ -245,6 +245,13 @@ async def test_size_count_and_change_queries_raise_while_the_barrier_is_sealed(
         getattr(vault.barrier.root_view, method)("a", *arguments)
 
 
+async def test_version_of_a_record_is_unavailable_while_the_barrier_is_sealed(vault: Any) -> None:
+    record = vault.barrier.root_view.locate_record("a")
+    vault.barrier.seal()
+    with pytest.raises(BarrierSealed):
+        record.compute_version()
+
+
 async def test_view_detects_a_record_that_a_restore_changed_even_if_its_index_is_the_same(vault: Any) -> None:
     view = vault.barrier.root_view
     await vault.put("t/k", b"restored")
