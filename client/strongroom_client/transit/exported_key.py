@@ -26,8 +26,8 @@ class ExportedKey:
         load = bytes if is_hmac else AESGCM
         self.export = export
         self.versions: dict[int, Any] = {int(number): load(a2b_base64(text)) for number, text in export.items()}
-        self._latest = self.versions[max(self.versions)]
-        self._prefix = f"vault:v{max(self.versions)}:"
+        self._latest_version = max(self.versions, default=0)  # a rotation during the export can retire all of them
+        self._prefix = f"vault:v{self._latest_version}:"
 
     def run(self, operation: Operation, item: Item) -> Any:
         """Return what the server would for an item. Raises ContentInvalid."""
@@ -41,7 +41,8 @@ class ExportedKey:
             if operation == "decrypt":
                 return value
         nonce = os.urandom(NONCE_BYTES)  # noqa: TID251 -- the client is installed without the storage layer
-        return self._prefix + encode_base64(nonce + self._latest.encrypt(nonce, value, associated_data))
+        cipher = self.versions[self._latest_version]
+        return self._prefix + encode_base64(nonce + cipher.encrypt(nonce, value, associated_data))
 
 
 def _decrypt(cipher: AESGCM, ciphertext: str, associated_data: bytes) -> bytes:

@@ -123,7 +123,7 @@ async def _export_key(api: TransitAPI, key_id: KeyID, cached: ExportedKey | None
     export = (await api.read("export/hmac-key" if is_hmac else "export/encryption-key", name, retries)).get("keys")
     if not export:
         raise ResponseInvalid(f"the export of key {name} has no version")
-    if cached is not None and cached.export == export:
+    if cached is not None and cached.export == export and not is_hmac:
         return cached
     # The name may now be another key's. The server could not decrypt what a wrong cipher or a master key encrypts.
     settings = await api.read("keys", name, retries)
@@ -131,6 +131,9 @@ async def _export_key(api: TransitAPI, key_id: KeyID, cached: ExportedKey | None
     if settings.get("derived") is not False or settings.get("type") not in allowed_types:
         type_names = " or ".join(sorted(allowed_types))
         raise SettingsInvalid(f"to be cached for this use, key {name} must be of type {type_names}, and not derived")
+    if is_hmac:  # the export has the versions that may only verify, too
+        version_min = settings.get("min_encryption_version") or 0
+        export = {number: text for number, text in export.items() if int(number) >= version_min}
     return ExportedKey(export, is_hmac=is_hmac)
 
 

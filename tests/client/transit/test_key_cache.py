@@ -278,3 +278,18 @@ async def test_no_key_appears_in_a_log_or_a_repr(relay, client, clock, transit, 
     assert "refresh of a transit key failed" in text
     assert entry.key.export["1"][:16] not in text
     assert repr(entry.key.versions[1])[2:18] not in text
+
+
+@pytest.mark.parametrize("cache_seconds", [0, 300])
+async def test_index_version_below_min_encryption_version_is_rejected(relay, client, clock, cache_seconds):
+    transit = client.transit(cache_seconds=cache_seconds)
+    await relay.post("keys/index/rotate")
+    await transit.index("index", b"a")
+    await relay.post("keys/index/config", min_encryption_version=2)
+    clock.advance(150)
+    await transit.index("index", b"a", version=2)
+    if cache_seconds:
+        await finish_refresh(transit)
+    with pytest.raises(ContentInvalid):
+        await transit.index("index", b"a")
+    assert await transit.index("index", b"a", version=2) == await client.transit().index("index", b"a", version=2)
