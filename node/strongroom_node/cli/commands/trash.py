@@ -108,7 +108,7 @@ def _select_for_erasure(context: Context) -> tuple[list[Entry], list[Entry]]:
     if "kind" not in query and (skipped := list(filter(_has_keys, entries))):
         kinds = " or -kind=".join(sorted({entry["kind"] for entry in skipped}))
         context.streams.print_stderr(
-            f"Skipping entries with transit keys ({len(skipped)}): erase them by their paths, or with -kind={kinds}."
+            f"Skipping entries with keys ({len(skipped)}): erase them by their paths, or with -kind={kinds}."
         )
         entries = [entry for entry in entries if not _has_keys(entry)]
     return [entry for entry in entries if entry["can_erase"]], [entry for entry in entries if not entry["can_erase"]]
@@ -187,7 +187,7 @@ Without -yes, the command prints its plan and exits with 2.
 ERASE: Final = Command(
     "[options] [PATH]",
     """Permanently erases all entries from PATH, or those that -prefix and -older-than select.
-These two flags skip transit keys, and mounts and namespaces that have one, unless you add -kind.
+These two flags skip the entries with transit, CA or TOTP keys, unless you add -kind.
 Without -yes, the command prints its plan and exits with 2.
 
     $ vault trash erase -yes transit/keys/orders

@@ -194,7 +194,7 @@ PATHS: Final = (
         response_fields={
             "entries": AnyValue(
                 "Entries, with kind, path, id, type, deleted_by, deleted_time, expire_time, api_path, is_path_taken, "
-                "can_restore, can_erase, and erases_keys: whether the caller's erasure would erase a transit key."
+                "can_restore, can_erase, and erases_keys: whether the caller would erase a transit, CA or TOTP key."
             ),
             "next": Text("The cursor for `after`; empty on the last page."),
             **WINDOW_FIELD,

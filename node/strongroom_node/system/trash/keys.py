@@ -26,6 +26,9 @@ from strongroom_node.system.trash.source import (
     find_restriction,
 )
 from strongroom_storage.view import StorageView
+lazy from strongroom_node.engines.pki.engine import KEY_PREFIX as CA_KEY_PREFIX
+lazy from strongroom_node.engines.ssh.issuer_store import DEFAULT_ISSUER, OTHER_ISSUERS
+lazy from strongroom_node.engines.totp.engine import KEYS as TOTP_KEYS
 lazy from strongroom_node.engines.transit.engine import KEYS, VERSIONS
 lazy from strongroom_node.engines.transit.trash import decode_trashed_key, erase_keys, restore_key
 
@@ -45,8 +48,18 @@ def is_transit_mount(mount: Mount) -> bool:
 
 
 def has_keys(mount: Mount, view: StorageView) -> bool:
-    """Return whether a mount's storage has the material of a transit key, even of a deleted one."""
-    return is_transit_mount(mount) and bool(view.walk(VERSIONS, limit=1))
+    """Return whether a mount has a key that its successor cannot replace: of transit, even deleted, a CA or TOTP."""
+    match "" if mount.is_external or mount.is_auth else mount.type:
+        case "transit":
+            return bool(view.walk(VERSIONS, limit=1))
+        case "pki":
+            return bool(view.walk(CA_KEY_PREFIX, limit=1))
+        case "ssh":
+            return bool(view.get_modify_index(DEFAULT_ISSUER.prefix) or view.walk(OTHER_ISSUERS.prefix, limit=1))
+        case "totp":
+            return bool(view.walk(TOTP_KEYS.prefix, limit=1))
+        case _:
+            return False
 
 
 class KeySource(EngineSource["TrashedKey"]):

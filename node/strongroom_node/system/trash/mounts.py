@@ -95,12 +95,12 @@ class MountSource(TrashSource[TrashedMount]):
         return not self._components.mounts.is_path_available(path)
 
     async def has_keys(self, entry: TrashEntry[TrashedMount]) -> bool:
-        """Return whether an entry is a transit mount with a key, even a deleted one."""
+        """Return whether an entry is a mount with a transit, CA or TOTP key."""
         mount = entry.record.mount
         return has_keys(mount, self._components.scope.view(mount.storage_prefix))
 
     async def measure_disposable(self, entry: TrashEntry[TrashedMount]) -> int:
-        """Return the bytes of an entry and its data, or 0 for a mount with transit keys."""
+        """Return the bytes of an entry and its data, or 0 for a mount with keys."""
         mount = entry.record.mount
         view = self._components.scope.view(mount.storage_prefix)
         if has_keys(mount, view):

@@ -68,11 +68,11 @@ class NamespaceSource(TrashSource[TrashedNamespace]):
         return not self._mounts.is_path_available(path)
 
     async def has_keys(self, entry: TrashEntry[TrashedNamespace]) -> bool:
-        """Return whether a namespace or one of its deleted descendants has a transit key."""
+        """Return whether a namespace or one of its deleted descendants has a transit, CA or TOTP key."""
         return await self._is_any_in_subtree(entry.record, self._has_own_keys)
 
     async def measure_disposable(self, entry: TrashEntry[TrashedNamespace]) -> int:
-        """Return the bytes of a namespace and its deleted children, or 0 if one is locked or has transit keys."""
+        """Return the bytes of a namespace and its deleted children, or 0 if one is locked or has keys."""
         is_locked = await self._is_any_in_subtree(entry.record, lambda each: each.record.lock is not None)
         return 0 if is_locked or await self.has_keys(entry) else self._descendants.get_usage(entry.record.record).size
 

@@ -94,7 +94,7 @@ class TrashSource[R](ABC):
         """Erase an entry. Raises BadRequest if it was restored or erased in the meantime."""
 
     async def has_keys(self, entry: TrashEntry[R]) -> bool:  # noqa: ARG002 -- the interface
-        """Return whether erasing an entry would erase a transit key."""
+        """Return whether erasing an entry would erase a transit, CA or TOTP key."""
         return self.kind is EntryKind.KEY
 
     def describe(self, entry: TrashEntry[R]) -> dict[str, Any]:

@@ -186,7 +186,36 @@ async def test_superseded_key_or_mount_with_keys_stays(node, path):
     await expect_rejection(node, value="v")
 
 
-@pytest.mark.parametrize(("mount_type", "record"), [("transit", ""), ("kv", "version/a")])
+KEY_WRITES = {
+    "pki": ("root/generate/internal", {"common_name": "ca", "key_type": "ec"}),
+    "ssh": ("config/ca", {"key_type": "ed25519"}),
+    "totp": ("keys/k", {"key": "JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP"}),
+}
+
+
+@pytest.mark.parametrize("kind", ["mount", "namespace"])
+@pytest.mark.parametrize("mount_type", KEY_WRITES)
+async def test_superseded_entry_with_a_ca_or_a_totp_key_stays(node, mount_type, kind):
+    async def create_mount(node, prefix):
+        path, fields = KEY_WRITES[mount_type]
+        await node.request("update", f"{prefix}sys/mounts/keys", type=mount_type)
+        await node.request("update", f"{prefix}keys/{path}", **fields)
+
+    await create_tenant(node)
+    for _ in range(5 if kind == "mount" else 2):
+        if kind == "namespace":
+            await run_job(node, kind, prepare=create_mount)
+        else:
+            node.time += 1
+            await create_mount(node, "t/")
+            await node.request("delete", "t/sys/mounts/keys")
+    await limit(node)
+    await expect_rejection(node, value="v")
+
+
+@pytest.mark.parametrize(
+    ("mount_type", "record"), [("transit", ""), ("pki", ""), ("ssh", ""), ("totp", ""), ("kv", "version/a")]
+)
 async def test_superseded_mount_without_a_key_makes_room(node, mount_type, record):
     await create_tenant(node)
     for _ in range(9):

@@ -124,8 +124,7 @@ async function confirmRestoreAll(entries) {
 }
 
 async function confirmErasure(entry) {
-	const keys =
-		entry.erases_keys && entry.kind !== "key" ? " Nothing that its transit keys encrypted can be decrypted again." : "";
+	const keys = entry.erases_keys && entry.kind !== "key" ? " Its keys can never decrypt or sign again." : "";
 	const isErased = await confirmAction({
 		title: `Erase ${entry.path}?`,
 		text: `${KINDS[entry.kind].erased}${keys} Backups still contain it.`,
