@@ -153,10 +153,15 @@ class MountManager:
             await self._components.identity.delete_mount_aliases(entry.mount)
 
     async def cancel_interrupted_changes(self) -> None:
-        """Serve the mounts again that were being disabled or moved when their namespace was deleted."""
+        """Serve the mounts again that were being disabled or moved when their namespace was deleted.
+
+        A change that is still running is skipped, because the namespace's deletion must not wait for it.
+        """
         mounts = self._components.mounts
         for accessor in [mount.accessor for mount in mounts.all().values() if mount.tainted]:
-            async with self._locks.setdefault(accessor, asyncio.Lock()):
+            if (lock := self._locks.setdefault(accessor, asyncio.Lock())).locked():
+                continue
+            async with lock:
                 if (mount := mounts.get_by_accessor(accessor)) is not None and mount.tainted:
                     await self._untaint_mount(mount, mount.path)
 

@@ -16,6 +16,7 @@ from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.tokens import build_link_key
 from strongroom_node.namespaces.trash import DELETE_BATCH_SIZE
+from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.tokens.record import SHADOW, decode_entry
 from strongroom_storage.transaction import Transaction
@@ -97,6 +98,8 @@ async def advance_deletion(tree: NamespaceTree, runtime: NamespaceRuntime, recor
                 "cannot delete the external objects of a disabled mount", path=mount.path, error=type(error).__name__
             )
         components.lockout.delete_for_mount(mount.accessor)
+    with suppress(RequestError, *DECODE_ERRORS):  # must not block the deletion; a restore from the trash tries again
+        await runtime.mount_manager.cancel_interrupted_changes()
     if not await _move_to_trash(tree, components, record):
         await tree.trash.erase_children(record.id)
         await _purge(tree, components, record)

@@ -5,8 +5,10 @@ from contextvars import Context
 
 import pytest
 from msgspec import json
+from msgspec.structs import replace
 from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
 
+from strongroom_node.core.mount_manager import MountManager
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.namespaces import deletion, descendants, trash
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
@@ -175,6 +177,22 @@ async def test_mount_whose_disabling_the_deletion_interrupted_serves_after_the_r
     await node.request("update", f"{TRASH}/b")
     assert await is_readable(node, "b/kv/x")
     assert (await node.request("update", "b/auth/people/login/ann", "", password="pw")).auth.entity_id == entity_id
+
+
+@pytest.mark.parametrize("path", ["kv/", "auth/people/"])
+async def test_tainted_mount_serves_even_if_a_failover_follows_the_restores_commit(node, monkeypatch, path):
+    await node.request("update", "b/sys/auth/people", type="userpass")
+    mounts = node.core.namespaces.open(node.ids["b"]).components.mounts
+    await mounts.replace(mounts.get(path), replace(mounts.get(path), tainted=True))
+    await delete(node, "b")
+
+    async def fail_over(_manager):
+        raise asyncio.CancelledError
+
+    monkeypatch.setattr(MountManager, "cancel_interrupted_changes", fail_over)
+    with pytest.raises(asyncio.CancelledError):
+        await node.request("update", f"{TRASH}/b")
+    assert not node.core.namespaces.open(node.ids["b"]).components.mounts.get(path).tainted
 
 
 async def test_new_namespace_never_gets_the_id_of_one_in_the_trash(node, monkeypatch):
