@@ -136,8 +136,20 @@ class MountManager:
         async with self._locks.setdefault(accessor, asyncio.Lock()):
             if components.mounts.trash.is_unchanged(entry):  # otherwise it may serve again
                 await self._delete_stray_aliases(entry)
-                await components.wrapping.withdraw_mount_shares(accessor, lambda link: bool(link.path))
+                await self._withdraw_shares(entry.mount)
             await components.mounts.trash.erase(entry)
+
+    async def _withdraw_shares(self, mount: Mount) -> None:
+        """Withdraw the links that were created in a mount, and those to the secrets that were moved into it."""
+        components = self._components
+        await components.wrapping.withdraw_mount_shares(mount.accessor, lambda link: bool(link.path))
+        try:
+            load_share_filter = components.plugins.find_mount_type(mount).load_share_filter
+        except BadRequest:
+            return  # its plugin is not installed
+        if load_share_filter is not None:
+            is_erased = await load_share_filter(components.scope.view(mount.storage_prefix))
+            await components.wrapping.withdraw_mount_shares(mount.accessor, is_erased)
 
     async def erase_expired(self) -> float:
         """Erase the expired entries of the trash, and return the next expiry; infinity if there is none."""

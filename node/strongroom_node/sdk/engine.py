@@ -12,7 +12,7 @@ from strongroom_node.sdk.records import RecordCheck, Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.restore.rules import RestoreRules
-from strongroom_node.sdk.system import SystemView
+from strongroom_node.sdk.system import ShareSource, SystemView
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -167,6 +167,9 @@ class EngineType:
     """Which records a restore takes from the snapshot. Without it, an enabled mount is not restored at all."""
     is_certificate_revoked: Callable[[StorageView, bytes], bool] | None = None
     """Returns whether a mount, given by its storage, has revoked a certificate in DER. Only `pki` is queried."""
+    load_share_filter: Callable[[StorageView], Awaitable[Callable[[ShareSource], bool]]] | None = None
+    """Gets the storage of a mount that is being erased, and returns a test for the links to its secrets that were
+    created in another mount."""
 
     def build_use_limit_checks(self, mount: Mount) -> tuple[RecordCheck[Any], ...]:
         """Return the check for a `token_num_uses` that the mount would ignore, if it issues only batch tokens."""

@@ -55,6 +55,7 @@ ENGINE = EngineType(
     periodic=_run_periodic_work,
     periodic_during_takeover_hold=_run_periodic_work,
     announce_unmount=events.emit_unmount,
+    load_share_filter=trash.load_share_filter,
     restore=RestoreRules(data=("",)),
     help="Stores secrets as JSON objects. With the option version=2, every write creates a version that "
     "can be read, deleted, undeleted and destroyed individually.",

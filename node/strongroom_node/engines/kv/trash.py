@@ -4,22 +4,34 @@ An entry at `trash/<expiry>-<id>` holds the secret's record. The version data ke
 path leads to it.
 """
 
+import asyncio
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import msgspec
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.engine import KVEngine
+from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.record import DeletionPeriod, SecretMetadata
 from strongroom_node.engines.kv.shares import ErasedSecret, withdraw_shares
 from strongroom_node.engines.kv.store import list_data_keys, store_secret
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.internal.trash import TRASH, build_entry_name, erase_expired, iter_entry_pages, parse_expiry
+from strongroom_node.sdk.internal.trash import (
+    LIST_PAGE_SIZE,
+    TRASH,
+    build_entry_name,
+    erase_expired,
+    iter_entry_pages,
+    parse_expiry,
+)
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
+from strongroom_node.sdk.system import ShareSource
+from strongroom_storage.errors import FrameInvalid
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 PURGE_KEYS_MAX: Final = 1000
 """Number of deleted keys after which a purge starts another transaction. Deleting them takes a few milliseconds."""
@@ -92,6 +104,23 @@ def destroy_trashed_versions(engine: KVEngine, tx: Transaction, key: str, versio
     tx.put(key, record.encode(msgspec.structs.replace(trashed, secret=secret)))
     if secret.current_version in version_numbers:  # sync keeps its copy while an undo can return that version
         engine.system.queue_sync(tx, trashed.path, recoverable_until=0.0)
+
+
+async def load_share_filter(view: StorageView) -> Callable[[ShareSource], bool]:
+    """Return a test for the links that were created before one of a mount's secrets, even a deleted one, arrived."""
+    arrival_times: dict[int, int] = {}
+    for prefix in (METADATA, TRASH):
+        after = ""
+        while names := view.walk(prefix, after, LIST_PAGE_SIZE):
+            after = names[-1]
+            async for name in iter_time_sliced(names):
+                with suppress(FrameInvalid, msgspec.DecodeError):  # a corrupt mount must still be erased
+                    packed = view.get(prefix + name) or b""
+                    secret = decode_trashed(packed).secret if prefix == TRASH else record.decode_secret(packed)
+                    if secret.at_path_since > arrival_times.get(secret.created, 0):
+                        arrival_times[secret.created] = secret.at_path_since
+            await asyncio.sleep(0)
+    return lambda link: link.shared_at < arrival_times.get(link.secret_created, 0)
 
 
 async def purge_expired(engine: KVEngine) -> float:

@@ -7,6 +7,7 @@ from support.harness.audit import read_audit_entries, run_audited_node, wait_for
 from support.harness.kv_tools import create_token, dump_folder, get, put
 from support.harness.node import running_node
 
+from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.system.trash.secrets import SecretSource
 
@@ -236,6 +237,37 @@ async def test_link_ends_with_a_secret_that_has_another_path_by_then(node, route
     else:
         await node.request("update", f"{mount}/destroy/moved", versions=[1])
     assert await list_open(node, *links) == [False, True]
+
+
+@pytest.mark.parametrize("route", ["move the mount", "move the secret", "move and delete the secret"])
+async def test_link_ends_with_the_mount_that_has_its_secret_by_then(node, route):
+    for name in ("first", "second"):
+        await node.request("update", f"sys/mounts/{name}", type="kv-v2")
+    node.time += 1
+    await put(node, "first/a", 1)
+    links = [await share(node, path) for path in ("first/data/a", "secret/data/api")]
+    node.time += 1
+    if route == "move the mount":
+        await node.request("update", "sys/remount", **{"from": "first", "to": "third"})
+    else:
+        await node.request("update", "sys/move", **{"from": "first/a", "to": "second/a"})
+    if "delete" in route:
+        await node.request("delete", "second/metadata/a")
+    name = "third" if route == "move the mount" else "second"
+    await node.request("delete", f"sys/mounts/{name}")
+    assert await list_open(node, *links) == [True, True]
+    await node.request("delete", f"sys/trash/mounts/{name}")
+    assert await list_open(node, *links) == [False, True]
+
+
+async def test_mount_with_a_corrupt_secret_is_erased(node):
+    view = node.core.components.scope.view(node.core.components.mounts.get("secret/").storage_prefix)
+    with view.transaction() as tx:
+        tx.put(METADATA + "corrupt", b"\xc1")
+    await tx.commit()
+    await node.request("delete", "sys/mounts/secret")
+    await node.request("delete", "sys/trash/mounts/secret")
+    assert view.walk() == []
 
 
 async def test_erasing_a_secret_spares_the_links_to_its_copy_and_to_its_predecessor_at_the_path(node):
