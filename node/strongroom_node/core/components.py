@@ -228,7 +228,7 @@ def _register_identity_engine(
             weakref.proxy(authorizers),  # weak, as in `_build_engine_services`
             count_scim_problem,
             services.deletions.end_entity_access,
-            services.deletions.user_aliases.require_deletable,
+            services.deletions.user_aliases.prepare_deletion,
             services.deletions.user_aliases.block_former_users,
         )
     )

@@ -136,6 +136,8 @@ class MountManager:
         async with self._locks.setdefault(accessor, asyncio.Lock()):
             if components.mounts.trash.is_unchanged(entry):  # otherwise it may serve again
                 await self._delete_stray_aliases(entry)
+                if entry.mount.is_auth:
+                    await components.deletions.user_aliases.erase_blocks(entry.mount)
                 await self._withdraw_shares(entry.mount)
             await components.mounts.trash.erase(entry)
 

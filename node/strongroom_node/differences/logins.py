@@ -38,7 +38,7 @@ DISABLED_ENTITY_DELETION: Final = Difference(
     handback=NO_EFFECT,
 )
 DISABLED_ENTITY_ALIAS: Final = Difference(
-    request="Log in as a `userpass` user whose alias was deleted from a disabled entity",
+    request="Log in as a user whose alias was deleted from a disabled entity",
     strongroom="Rejected",
     vault="Accepted, with a new entity",
     openbao="Accepted, with a new entity",

@@ -2,7 +2,7 @@
 
 Without its aliases, a restored method would give each user a new entity: one without their groups, and not disabled.
 `backup` is a view below the mount's own prefix, so that erasing the mount erases it too. It holds each alias at
-`entity/<alias id>` or `group/<alias id>`.
+`entity/<owner id>/<alias id>` or `group/<owner id>/<alias id>`. Release 0.10.0 left out the owner.
 """
 
 from collections.abc import Callable
@@ -48,7 +48,7 @@ async def delete_aliases(
                     alias_id, owner_id = keys.unpack_pair(tx.get(index + name) or b"")
                     tx.delete(index + name)
                     if (alias := delete_alias(tx, owner_id, alias_id, now)) is not None:
-                        tx.for_view(backup).put(f"{kind}/{alias.id}", encode(alias))
+                        tx.for_view(backup).put(f"{kind}/{owner_id}/{alias.id}", encode(alias))
             await tx.commit()
 
 
@@ -67,6 +67,12 @@ def _delete_group_alias(tx: Transaction, group_id: str, _alias_id: str, now: int
         return None
     groups.put(tx, group, replace(group, alias=None, updated=now))
     return group.alias
+
+
+def list_aliases(backup_tx: Transaction, entity: Entity) -> list[Alias]:
+    """Return the aliases in a backup that belong to an entity, or to one that was merged into it."""
+    directories = (f"entity/{entity_id}/" for entity_id in (entity.id, *entity.merged_ids))
+    return [decode_alias(backup_tx.get(each + name) or b"") for each in directories for name in backup_tx.walk(each)]
 
 
 async def restore_aliases(view: StorageView, backup: StorageView, now: int) -> None:

@@ -7,7 +7,7 @@ from urllib.parse import unquote
 
 from msgspec.structs import replace
 
-from strongroom_node.identity import entities, groups, keys, offboarding, scim
+from strongroom_node.identity import blocked_users, entities, groups, keys, offboarding, scim
 from strongroom_node.identity.mfa.records import (
     ENFORCEMENT_PREFIX,
     ENTITY_PREFIXES,
@@ -29,9 +29,9 @@ async def keep_people(
 ) -> None:
     """Copy a namespace's current people into the restored state, and adjust its groups to them.
 
-    `enabled` has the accessors of the current auth methods, and `emptied` those that return with the snapshot's users
-    and aliases. `later_ids` has the accessors, and the ancestor namespaces' entities and groups, that the snapshot
-    lacks. It gets this namespace's entities and groups.
+    `enabled` has the accessors of the current auth methods, and `emptied` those that return with the snapshot's users,
+    aliases and blocks. `later_ids` has the accessors, and the ancestor namespaces' entities and groups, that the
+    snapshot lacks. It gets this namespace's entities and groups.
     """
     identity = namespace.narrow("identity/", "identity/")
     entity_ids = await identity.compare_names(keys.ENTITY)
@@ -42,7 +42,10 @@ async def keep_people(
     alias_owners = await _load_entities(identity, await _list_alias_owners(identity, emptied))
     provisioned = await _load_deleted_scim_groups(identity)
     clients = [scim.get_client_by_key(identity.restored, key) for key in await identity.list_deleted(scim.CLIENT)]
-    await identity.copy("", is_excluded=lambda key: key.startswith(_GROUP_PREFIXES))
+    returning_blocks = [blocked_users.build_directory(accessor) for accessor in emptied]
+    excluded_prefixes = (*_GROUP_PREFIXES, *returning_blocks)
+    await identity.copy("", is_excluded=lambda key: key.startswith(excluded_prefixes))
+    await identity.copy_existing(*returning_blocks)
     await _return_scim_records(identity, clients, provisioned)
     returned_ids = set()
     async for entity in iter_time_sliced(alias_owners):

@@ -346,15 +346,20 @@ class IdentityStore:
         return entities.put_alias(tx, entity, msgspec.structs.replace(updated_alias, updated=now), now)
 
     def is_user_blocked(self, source: StorageView | Transaction, mount: Mount, name: str) -> bool:
-        """Return whether a user without an alias has lost it from an entity that is still disabled, or deleted."""
-        entity_id = blocked_users.find_entity_id(source, mount.accessor, name)
-        return bool(entity_id) and not self.is_active(entity_id)
+        """Return whether a user without an alias has lost it from an entity that is still disabled.
+
+        A local user stays blocked after that entity's deletion.
+        """
+        if not (entity_id := blocked_users.find_entity_id(source, mount.accessor, name)):
+            return False
+        entity = self.get_entity(entity_id)
+        return mount.type not in blocked_users.PROVIDER_MOUNT_TYPES if entity is None else entity.disabled
 
     def _require_unblocked_user(self, tx: Transaction, mount: Mount, name: str) -> None:
         if self.is_user_blocked(tx, mount, name):
             note_failure(
                 "The credential is valid, but the user's entity was disabled when it lost its alias.",
-                "Create an alias for the user, or delete the user and create it again.",
+                "Enable that entity, or create an alias for the user.",
             )
             raise PermissionDenied
 
@@ -366,6 +371,10 @@ class IdentityStore:
     async def restore_mount_aliases(self, mount: Mount) -> None:
         """Undo `delete_mount_aliases`, before the mount serves logins again."""
         await mount_aliases.restore_aliases(self.view, self._get_alias_backup(mount), self.now())
+
+    def list_trashed_aliases(self, tx: Transaction, mount: Mount, entity: Entity) -> list[Alias]:
+        """Return the aliases that an entity would get back with a mount from the trash."""
+        return mount_aliases.list_aliases(tx.for_view(self._get_alias_backup(mount)), entity)
 
     def _get_alias_backup(self, mount: Mount) -> StorageView:
         return self.get_mount_view(mount).sub_view(mount_aliases.BACKUP_PREFIX)

@@ -1,5 +1,7 @@
 """The user of a disabled entity cannot log in, even after that entity has lost the user's alias."""
 
+from contextlib import nullcontext
+
 import pytest
 from support.harness.namespaces import list_keys
 from support.harness.node import running_node
@@ -104,4 +106,62 @@ async def test_other_change_of_an_alias_blocks_no_user(user, change):
     else:
         await user.write(user.entity_path, disabled=False)
         await user.delete(user.alias_path)
+    assert user.list_blocks() == []
+
+
+@pytest.mark.parametrize("mount_type", ["ldap", "oidc", "jwt", "okta", "github", "radius"])
+@pytest.mark.parametrize("remedy", ["enable the entity", "delete the entity", "create an alias"])
+async def test_providers_user_is_blocked_while_the_entity_that_lost_the_alias_is_disabled(user, mount_type, remedy):
+    components = user.node.core.components
+    await user.write("sys/auth/provider", type=mount_type)
+    mount = components.mounts.get("auth/provider/")
+    fields = {"name": "ann", "mount_accessor": mount.accessor}
+    alias = (await user.write("identity/entity-alias", **fields)).data
+    entity_path = f"identity/entity/id/{alias['canonical_id']}"
+    await user.write(entity_path, disabled=True)
+    await user.delete(f"identity/entity-alias/id/{alias['id']}")
+    with pytest.raises(PermissionDenied):
+        await components.identity.ensure_entity(mount, "Ann")
+    assert await components.identity.ensure_entity(mount, "anna")
+    if remedy == "enable the entity":
+        await user.write(entity_path, disabled=False)
+    elif remedy == "delete the entity":
+        await user.delete(entity_path)
+    else:
+        await user.write("identity/entity-alias", **fields)
+    assert await components.identity.ensure_entity(mount, "ann")
+    assert user.list_blocks() == []
+
+
+async def test_role_id_of_a_disabled_entity_reaches_no_storage_key(user):
+    await user.write("sys/auth/apps", type="approle")
+    accessor = user.node.core.components.mounts.get("auth/apps/").accessor
+    alias = (await user.write("identity/entity-alias", name="role-id", mount_accessor=accessor)).data
+    await user.write(f"identity/entity/id/{alias['canonical_id']}", disabled=True)
+    await user.delete(f"identity/entity-alias/id/{alias['id']}")
+    assert user.list_blocks() == []
+
+
+@pytest.mark.parametrize("is_disabled", [False, True])
+@pytest.mark.parametrize("was_disabled", [False, True])
+async def test_deleting_a_disabled_entity_blocks_its_user_in_the_trash(user, was_disabled, is_disabled):
+    await user.create()
+    await user.write(user.entity_path, disabled=was_disabled)
+    await user.delete("sys/auth/local")
+    await user.write(user.entity_path, disabled=is_disabled)
+    await user.delete(user.entity_path)
+    await user.write("sys/trash/auth/local")
+    with pytest.raises(PermissionDenied) if is_disabled else nullcontext():
+        await user.authenticate()
+
+
+async def test_deleting_a_disabled_entity_blocks_no_deleted_user_in_the_trash(user):
+    await user.create()
+    await user.delete("auth/local/users/ann", "sys/auth/local", user.entity_path)
+    assert user.list_blocks() == []
+
+
+async def test_blocks_are_erased_with_their_auth_method(user):
+    await user.create()
+    await user.delete(user.alias_path, "sys/auth/local", "sys/trash/auth/local")
     assert user.list_blocks() == []

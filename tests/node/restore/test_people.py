@@ -378,3 +378,16 @@ async def test_group_of_a_scim_client_returns_managed_and_has_members_only_if_th
     await node.restore(archive)
     assert scim.get_owner(view, "group", group_id) == scim.get_client_by_principal(view, principal) == client
     assert groups.list_members(view, group_id) == [principal] * (deleted == "client")
+
+
+@pytest.mark.parametrize("is_blocked", [False, True])
+async def test_user_who_returns_with_a_destroyed_auth_method_is_blocked_as_in_the_snapshot(node, is_blocked):
+    await add_user(node)
+    path = f"identity/entity/id/{(await log_in(node)).entity_id}"
+    await node.write(path, disabled=is_blocked)
+    await node.delete(f"identity/entity-alias/id/{(await node.read(path))['aliases'][0]['id']}")
+    archive = await node.save()
+    await node.delete("auth/userpass/users/ann")
+    await node.delete("sys/auth/userpass")
+    await node.restore(archive)
+    assert await can_log_in(node) is not is_blocked

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.core.mounts.trash import erase_mount_data
 from strongroom_node.identity import blocked_users, entities, keys, scim
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.identity.store import IdentityStore
@@ -76,8 +77,11 @@ class UserAliases:
             return False
         return not self._must_stay(tx.for_view(self._identity.view), entity, alias)
 
-    def require_deletable(self, tx: Transaction, entity: Entity) -> None:
-        """Raise BadRequest if an entity's deletion would readmit a local user, because the entity is disabled."""
+    def prepare_deletion(self, tx: Transaction, entity: Entity) -> None:
+        """Raise BadRequest if an entity's deletion would readmit a local user, because the entity is disabled.
+
+        The user of an auth method in the trash cannot be deleted first, and is blocked instead.
+        """
         if not entity.disabled:
             return
         if paths := [path for alias in entity.aliases if (path := self._find_user_path(tx, alias))]:
@@ -85,17 +89,30 @@ class UserAliases:
                 f'the entity "{entity.name}" is disabled, and without it its user could log in again: '
                 f"first delete {' and '.join(paths)}"
             )
+        for mount in (entry.mount for entry in self._mounts.trash.list_entries() if entry.mount.is_auth):
+            for alias in self._identity.list_trashed_aliases(tx, mount, entity):
+                if self._find_user_path(tx, alias, mount):
+                    blocked_users.put(tx.for_view(self._identity.view), alias)
 
     def block_former_users(self, tx: Transaction, former_entities: Iterable[Entity]) -> None:
-        """Block the local users who have no alias left after `tx` has changed their disabled entities."""
+        """Block the users who have no alias left after `tx` has changed their disabled entities."""
         tx = tx.for_view(self._identity.view)
         for alias in (*entity.aliases for entity in former_entities if entity.disabled):
-            if entities.get_by_alias(tx, alias.mount_accessor, alias.name) is None and self._find_user_path(tx, alias):
+            if entities.get_by_alias(tx, alias.mount_accessor, alias.name) is None and self._has_user(tx, alias):
                 blocked_users.put(tx, alias)
 
-    def _find_user_path(self, tx: Transaction, alias: Alias) -> str:
-        """Return the API path of an alias's local user, or an empty string if there is none."""
+    async def erase_blocks(self, mount: Mount) -> None:
+        """Delete the blocks of an auth method that is being erased."""
+        await erase_mount_data(self._identity.view.sub_view(blocked_users.build_directory(mount.accessor)))
+
+    def _has_user(self, tx: Transaction, alias: Alias) -> bool:
         mount = self._mounts.get_by_accessor(alias.mount_accessor)
+        is_provided = mount is not None and mount.type in blocked_users.PROVIDER_MOUNT_TYPES
+        return is_provided or bool(self._find_user_path(tx, alias))
+
+    def _find_user_path(self, tx: Transaction, alias: Alias, trashed_mount: Mount | None = None) -> str:
+        """Return the API path of an alias's local user, or an empty string if there is none."""
+        mount = trashed_mount or self._mounts.get_by_accessor(alias.mount_accessor)
         if mount is None or mount.is_external or mount.type not in auth_registry.BUILTIN:
             return ""
         path, records = auth_registry.load_auth_method(mount.type).token_records or ("", None)

@@ -63,7 +63,7 @@ def declare_identity_engine(
     authorizers: AuthorizerSource | None = None,
     count_scim_problem: Callable[[str, str], None] = lambda _client, _problem: None,
     end_entity_access: Callable[[Transaction, Entity], None] = lambda _tx, _entity: None,
-    require_entity_deletable: Callable[[Transaction, Entity], None] = lambda _tx, _entity: None,
+    prepare_entity_deletion: Callable[[Transaction, Entity], None] = lambda _tx, _entity: None,
     block_former_users: Callable[[Transaction, list[Entity]], None] = lambda _tx, _entities: None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
@@ -85,7 +85,7 @@ def declare_identity_engine(
             authorizers,
             count_scim_problem,
             end_entity_access,
-            require_entity_deletable,
+            prepare_entity_deletion,
             block_former_users,
         ),
         paths=PATHS,

@@ -86,7 +86,7 @@ class IdentityEngine(Engine):
         authorizers: AuthorizerSource | None,
         count_scim_problem: Callable[[str, str], None],
         end_entity_access: Callable[[Transaction, Entity], None],
-        require_entity_deletable: Callable[[Transaction, Entity], None],
+        prepare_entity_deletion: Callable[[Transaction, Entity], None],
         block_former_users: Callable[[Transaction, list[Entity]], None],
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
@@ -100,7 +100,7 @@ class IdentityEngine(Engine):
         self._authorizers = authorizers
         self.count_scim_problem = count_scim_problem
         self.end_entity_access = end_entity_access
-        self.require_entity_deletable = require_entity_deletable
+        self.prepare_entity_deletion = prepare_entity_deletion
         self.block_former_users = block_former_users
 
     async def load_authorizer(self, request: Request) -> EquivalentAuthorizer:

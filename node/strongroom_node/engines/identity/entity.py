@@ -147,7 +147,8 @@ async def _delete_entities(engine: IdentityEngine, ids: list[str]) -> None:
         with engine.store.view.transaction() as tx:
             if (entity := entities.get(tx, entity_id)) is not None:
                 scim.check_entity_change(tx, entity, None)
-                engine.require_entity_deletable(tx, entity)
+                engine.prepare_entity_deletion(tx, entity)
+        await tx.commit()
     for batch in batched(ids, _DELETE_BATCH_SIZE, strict=False):
         await _delete_entity_batch(engine, batch)
 

@@ -148,11 +148,13 @@ async def remove_alias_for_a_moment(world, alias):
 def has_specified_fate(world: World, entity: Item) -> bool:
     """Exclude two deletions, after which the manual does not say what returns with an auth method.
 
-    The entity was offboarded and enabled again; or its alias is all that a method in the trash has left.
+    The entity was offboarded and enabled again; or its alias is all that a method in the trash has left. The model
+    also lacks the block that a disabled entity leaves on its user in the trash.
     """
     mounts = [x.parent for x in world.model.items if x.needs is entity and x.state == "live"]
     users = select("user", where=lambda item: item.state == "live" and item.parent in mounts)(world)
-    return entity not in world.enabled_again and (bool(users) or all(mount.exists for mount in mounts))
+    is_in_trash = not all(mount.exists for mount in mounts)
+    return entity not in world.enabled_again and not (is_in_trash and (entity.is_suspended or not users))
 
 
 @operation("userpass", 2, entity=select("entity", where=lambda item: item.exists), when=has_specified_fate)
