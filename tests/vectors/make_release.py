@@ -48,7 +48,7 @@ class Client:
     def send(self, path, body=None, method=None):
         """POST a body, or GET without one. Return the response's bytes, or None for a 4xx status."""
         headers = {"X-Vault-Token": self.token} | ({"X-Vault-Wrap-TTL": "1h"} if path == "sys/wrapping/wrap" else {})
-        content = None if body is None else json.dumps(body).encode()
+        content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         request = urllib.request.Request(f"{self.address}/v1/{path}", content, headers, method=method)
         try:
             with urllib.request.urlopen(request) as reply:
@@ -100,6 +100,8 @@ def populate(client):
     later_paths += populate_external_group(client)
     later_paths += populate_public_certificate(client)
     later_paths += populate_deletions(client)
+    populate_blocked_user(client)
+    later_paths += populate_token_fields(client)
     client.request("sys/wrapping/share", {"path": "two/data/app", "data": {"v": 2}, "ttl": "1h"})
     client.request("sys/wrapping/share", {"data": {"v": 3}, "ttl": "1h"})
     client.request("sys/roll-lock", {"id": "abandoned", "ttl": "24h"})
@@ -190,7 +192,45 @@ def populate_deletions(client):
     for kind, body in entries.items():
         client.request(f"sys/{kind}/deleted", body)
         client.request(f"sys/{kind}/deleted", method="DELETE")
-    return [f"sys/trash/{kind}" for kind in entries]
+    client.request("two/data/deleted", {"data": {"v": 1}})
+    client.request("two/metadata/deleted", method="DELETE")
+    client.request("transit/keys/deleted", {})
+    client.request("transit/keys/deleted/config", {"deletion_allowed": True})
+    client.request("transit/keys/deleted", method="DELETE")
+    client.request("sys/auth/closed", {"type": "userpass"})
+    client.request("auth/closed/users/ann", {"password": "pw-closed-1"})
+    client.request("auth/closed/login/ann", {"password": "pw-closed-1"})
+    client.request("sys/auth/closed", method="DELETE")  # it takes the alias along
+    return [f"sys/trash/{kind}" for kind in (*entries, "entries")]
+
+
+def populate_blocked_user(client):
+    """Store the block of a user whose disabled entity has lost its alias."""
+    client.request("auth/userpass/users/blocked", {"password": "pw-blocked-1"})
+    login = client.request("auth/userpass/login/blocked", {"password": "pw-blocked-1"})["auth"]
+    entity_path = f"identity/entity/id/{login['entity_id']}"
+    client.request(entity_path, {"disabled": True})
+    (alias,) = client.request(entity_path)["data"]["aliases"]
+    client.request(f"identity/entity-alias/id/{alias['id']}", method="DELETE")
+
+
+def populate_token_fields(client):
+    """Store a token role with TTLs, and an orphan with its creator's name. Return the paths that read them."""
+    client.request("auth/token/roles/timed", {"token_ttl": "1h", "token_max_ttl": "2h"})
+    client.request("sys/policies/acl/orphans", {"policy": 'path "auth/token/create-orphan" { policy = "sudo" }'})
+    client.request("auth/userpass/users/cy", {"password": "pw-cy-1", "token_policies": ["orphans"]})
+    person = Client(client.address)
+    person.token = client.request("auth/userpass/login/cy", {"password": "pw-cy-1"})["auth"]["client_token"]
+    person.request("auth/token/create-orphan", {})
+    return ["auth/token/roles/timed"]
+
+
+def populate_restore_report(client):
+    """Restore a snapshot, which stores a report. Its read is not recorded, because each test's restore replaces it."""
+    archive = client.send("sys/storage/raft/snapshot")
+    client.request("sys/policies/acl/later", {"policy": 'path "later" { capabilities = ["read"] }'})
+    client.request("sys/storage/raft/snapshot", archive)
+    client.request("sys/storage/raft/snapshot-report")
 
 
 def log_in_with_role_id(client):
@@ -239,6 +279,7 @@ def record(commit, work, output):
     with running_production(work / "server", binary=command) as server:
         client = Client(server.address)
         shares = client.initialize()
+        populate_restore_report(client)
         reads = [record_read(client, path, body) for path, body in populate(client)]
         routes = interfaces.list_routes(client.request("sys/internal/specs/openapi"))
         snapshot = client.send("sys/storage/raft/snapshot")
