@@ -10,6 +10,7 @@ from support.harness.raft_node import Body
 
 from strongroom_node import restore
 from strongroom_node.external_keys import records as external_keys
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.response import WARNING_HEADER
 
@@ -252,3 +253,22 @@ async def test_wildcard_grants_the_report_only_with_the_snapshot(root_node, capa
     await node.write("sys/policies/acl/auditor", policy=policy)
     token = await node.create_token(policies=["auditor"])
     assert await node.succeeds("read", f"{SNAPSHOT}-report", token=token) == is_granted
+
+
+@pytest.mark.parametrize("mount_type", ["kv", "transit"])
+@pytest.mark.parametrize(("grant", "is_rejected"), [("*", True), ("{}shop/*", False)])
+@pytest.mark.parametrize("is_in_root", [False, True])
+async def test_rename_that_escapes_a_restriction_is_rejected(node, mount_type, grant, is_rejected, is_in_root):
+    prefix = node.prefix if is_in_root else ""
+    rules = {grant.format(prefix): "read", f"{prefix}shop/keys/*": "deny"}
+    text = "\n".join(f'path "{path}" {{ capabilities = ["{name}"] }}' for path, name in rules.items())
+    await node.request("update", f"{node.prefix.removeprefix(prefix)}sys/policies/acl/staff", policy=text)
+    await node.write("sys/mounts/shop", type=mount_type)
+    archive = await node.save()
+    await node.delete("sys/mounts/shop")
+    await node.write("sys/mounts/shop", type=mount_type)
+    if is_rejected:
+        with pytest.raises(BadRequest, match=r"staff.* would grant"):
+            await node.restore(archive)
+        await node.delete("sys/mounts/shop")
+    await node.restore(archive)
