@@ -351,3 +351,18 @@ async def test_exact_restore_of_a_later_crl_keeps_its_number(root_node):
     await node.restore(early_archive, exact=True)
     await node.restore(late_archive, exact=True)
     assert await read_crl_number(node) == number + 2
+
+
+async def test_erased_mount_gets_the_deferred_revocation_of_a_later_snapshot_after_an_earlier_one(root_node):
+    await create_ca(root_node)
+    issued = await issue(root_node)
+    earlier = await root_node.save()
+    await root_node.delete("pki/issuer/ca")
+    await revoke(root_node, issued)
+    later = await root_node.save()
+    await root_node.delete("sys/mounts/pki")
+    await root_node.succeeds("delete", "sys/trash/mounts/pki")
+    await root_node.restore(earlier)
+    assert len(await read_crl(root_node)) == 0
+    await root_node.restore(later)
+    assert len(await read_crl(root_node)) == 1

@@ -79,6 +79,7 @@ _REVOCATION_LOCATIONS: Final = (REVOKED_PREFIX, CERTIFICATE_PREFIX, CRL_PREFIX)
 async def _merge(states: RestoreStates) -> None:
     await _merge_cas(states)
     await _merge_revocations(states)
+    await states.copy_existing(DEFERRED_REVOCATION_PREFIX)  # the snapshot's stay too, as its other revocations do
 
 
 async def _merge_cas(states: RestoreStates) -> None:
@@ -226,7 +227,7 @@ async def _finish(engine: PKIEngine, current: StorageView) -> None:
     async for issuer_id in iter_time_sliced(returned_ids):
         with view.transaction() as tx:
             adopt_revocations(engine, tx, [issuer_id])
-    if returned_ids:
+    if returned_ids or view.list_page(DEFERRED_REVOCATION_PREFIX) != current.list_page(DEFERRED_REVOCATION_PREFIX):
         await complete_deferred_revocations(engine, waits_for_crl=False)
     needs_rebuild = engine.get_crl_config().needs_rebuild_after(CRL_CONFIG.get(current) or DEFAULT_CRL_CONFIG)
     async for directory in iter_time_sliced(view.list_page(CRL_PREFIX)):
@@ -252,8 +253,8 @@ def _find_number_to_exceed(restored: StorageView, current: StorageView, prefix: 
 RESTORE_RULES: Final = RestoreRules(
     data=(URLS.prefix, CLUSTER_CONFIG.prefix, CRL_CONFIG.prefix, acme.CONFIG.prefix, tidy.AUTO_TIDY.prefix),
     roles={"roles/": ROLES},
-    credentials=(EXPIRY_INDEX, NAME_INDEX, DEFERRED_REVOCATION_PREFIX, acme.PREFIX, tidy.STATUS.prefix),
-    merged=(*_CA_LOCATIONS, *_REVOCATION_LOCATIONS),
+    credentials=(EXPIRY_INDEX, NAME_INDEX, acme.PREFIX, tidy.STATUS.prefix),
+    merged=(*_CA_LOCATIONS, *_REVOCATION_LOCATIONS, DEFERRED_REVOCATION_PREFIX),
     merge=_merge,
     finish=_finish,
 )
