@@ -136,8 +136,22 @@ class MountManager:
         async with self._locks.setdefault(accessor, asyncio.Lock()):
             if components.mounts.trash.is_unchanged(entry):  # otherwise it may serve again
                 await self._delete_stray_aliases(entry)
-                await components.wrapping.withdraw_mount_shares(accessor, lambda link: bool(link.path))
+                if entry.mount.is_auth:
+                    await components.deletions.user_aliases.erase_blocks(entry.mount)
+                await self._withdraw_shares(entry.mount)
             await components.mounts.trash.erase(entry)
+
+    async def _withdraw_shares(self, mount: Mount) -> None:
+        """Withdraw the links that were created in a mount, and those to the secrets that were moved into it."""
+        components = self._components
+        await components.wrapping.withdraw_mount_shares(mount.accessor, lambda link: bool(link.path))
+        try:
+            load_share_filter = components.plugins.find_mount_type(mount).load_share_filter
+        except BadRequest:
+            return  # its plugin is not installed
+        if load_share_filter is not None:
+            is_erased = await load_share_filter(components.scope.view(mount.storage_prefix))
+            await components.wrapping.withdraw_mount_shares(mount.accessor, is_erased)
 
     async def erase_expired(self) -> float:
         """Erase the expired entries of the trash, and return the next expiry; infinity if there is none."""
@@ -153,10 +167,15 @@ class MountManager:
             await self._components.identity.delete_mount_aliases(entry.mount)
 
     async def cancel_interrupted_changes(self) -> None:
-        """Serve the mounts again that were being disabled or moved when their namespace was deleted."""
+        """Serve the mounts again that were being disabled or moved when their namespace was deleted.
+
+        A change that is still running is skipped, because the namespace's deletion must not wait for it.
+        """
         mounts = self._components.mounts
         for accessor in [mount.accessor for mount in mounts.all().values() if mount.tainted]:
-            async with self._locks.setdefault(accessor, asyncio.Lock()):
+            if (lock := self._locks.setdefault(accessor, asyncio.Lock())).locked():
+                continue
+            async with lock:
                 if (mount := mounts.get_by_accessor(accessor)) is not None and mount.tainted:
                     await self._untaint_mount(mount, mount.path)
 
