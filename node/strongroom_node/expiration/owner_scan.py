@@ -1,14 +1,11 @@
 """Read a lease with its owner. Scans bypass the record cache, so that they do not evict the tokens in use."""
 
 from collections.abc import Container
-from typing import Final
 
 from strongroom_node.expiration.owners import OwnedLease, Owner, derive_owner, get_token_origin
 from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.view import StorageView
-
-_POSTPONED_MESSAGE: Final = "the external system is unreachable or overloaded"
 
 
 def read_owned_lease(
@@ -29,8 +26,7 @@ def read_owned_lease(
     if not lease.is_token:
         if lease.intent is not None:
             return None
-        error = lease.error or (_POSTPONED_MESSAGE if lease.is_revocation_postponed else "")
-        return OwnedLease(lease_id, lease.path, owner, False, lease.issue_time, lease.expire_time, error)
+        return OwnedLease(lease_id, lease.path, owner, False, lease.issue_time, lease.expire_time, lease.error)
     if entry is None or entry.revoked:
         return None
     return OwnedLease(lease_id, lease.path, owner, True, entry.creation_time, entry.expire_time)

@@ -79,7 +79,7 @@ class OwnedLease(NamedTuple):
     issue_time: float
     expire_time: float
     revocation_error: str = ""
-    """Why the latest attempt to revoke the secret has failed or was postponed."""
+    """Why the secret could not be revoked. Empty while the revocation only waits for its turn."""
 
     def is_revoking(self, now: float) -> bool:
         """Return whether the lease has expired or was revoked, while its secret still exists."""

@@ -280,16 +280,21 @@ class LeaseRevoker:
         await self.apply_rate_limited(list(errors), record_failure)
 
     async def mark_postponed(self, leases: Iterable[Lease]) -> None:
-        """Postpone revocations until their external system has capacity. This costs one write per lease per hour."""
+        """Postpone revocations until their external system has capacity, and store the `error` of each given lease.
+
+        This costs one write per lease per hour, and one more for a postponed lease's first error.
+        """
         now = self._now()
         postponed_leases = list(leases)
 
         def mark_lease(tx: Transaction, candidate: Lease) -> None:
             lease = self._index.get_in_transaction(tx, candidate.id)
-            if lease is not None and not (lease.is_revocation_postponed and lease.due > now):
-                self._index.put(
-                    tx, replace(lease, is_revocation_postponed=True, due=now + POSTPONED_RETRY_SECONDS), lease
-                )
+            if lease is None:
+                return
+            if not lease.is_revocation_postponed or lease.due <= now or (candidate.error and not lease.error):
+                error = candidate.error[:ERROR_CHARACTERS_MAX] or lease.error
+                due = now + POSTPONED_RETRY_SECONDS
+                self._index.put(tx, replace(lease, is_revocation_postponed=True, due=due, error=error), lease)
 
         await self.apply_rate_limited(postponed_leases, mark_lease)
         self._index.evict_cached(postponed_leases)

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 import structlog
+from msgspec.structs import replace
 
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, count_keys
 from strongroom_node.expiration.revocation import OUTAGE_ERRORS, LeaseRevoker, Results
@@ -105,9 +106,16 @@ class RevocationQueues:
 
     async def postpone_revocations(self, leases: Iterable[Lease]) -> None:
         """Postpone the revocation of leases until their system has capacity for them."""
-        all_leases = list(leases)
+        all_leases = [self._add_outage_error(lease) for lease in leases]
         for start in range(0, len(all_leases), POSTPONE_BATCH_SIZE):
             await self._revoker.mark_postponed(all_leases[start : start + POSTPONE_BATCH_SIZE])
+
+    def _add_outage_error(self, lease: Lease) -> Lease:
+        """Distinguish an outage from a backlog, on every node. The error of a counted attempt says more, and stays."""
+        queue = self._queues.get(_get_system_key(lease))
+        if queue is None or not queue.is_unreachable or lease.attempts:
+            return lease
+        return replace(lease, error=queue.outage_error)
 
     def start_workers(self, *, is_on_hold: bool = False) -> None:
         """Start a task for each idle system that has queued leases, or postponed ones that the hold does not block."""
@@ -222,6 +230,7 @@ class RevocationQueues:
         self._revocable_intent_ids -= results.keys() - outage_ids
         if outage_ids and len(outage_ids) == len(results):
             queue.record_unreachable(self._now())
+            queue.outage_error = _describe_failure(next(iter(results.values())))
             await self.postpone_revocations([lease for lease in batch if lease.id in outage_ids])
             await self.postpone_revocations(queue.queued.values())
             await self._log_outage(queue, batch[0], next(iter(results.values())))
@@ -238,7 +247,7 @@ class RevocationQueues:
                 error=type(error).__name__,
             )
             await self._revoker.record_failures(
-                {lease_id: f"failed to revoke entry: {error}" for lease_id, error in errors.items()}
+                {lease_id: _describe_failure(error) for lease_id, error in errors.items()}
             )
 
     async def _warn_if_late(self, key: str, queue: SystemQueue, batch: list[Lease]) -> None:
@@ -268,6 +277,10 @@ class RevocationQueues:
                 seconds=round(now - queue.unreachable_since),
                 error=type(error).__name__,
             )
+
+
+def _describe_failure(error: Exception | None) -> str:
+    return f"failed to revoke entry: {str(error) or type(error).__name__}"  # a TimeoutError has no text
 
 
 def _get_system_key(lease: Lease) -> str:

@@ -56,6 +56,8 @@ class SystemQueue(Reachability):
     """The due leases of one external system, and its reachability. `now` is in Unix seconds."""
 
     queued: dict[str, Lease] = field(default_factory=dict)
+    outage_error: str = ""
+    """The error of the latest batch that found the system unreachable."""
     outage_logged_at: float = 0.0
     lag_logged_at: float = 0.0
     cursor: str = ""

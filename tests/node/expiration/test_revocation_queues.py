@@ -10,6 +10,8 @@ from support.harness.tokens import DAY, CallsPerIteration
 from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import revocation_queues as queues_module
 from strongroom_node.expiration import schedule
+from strongroom_node.expiration.owner_scan import read_owned_lease
+from strongroom_node.lease_index.keys import LEASE_ID_PREFIX
 from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid
@@ -43,6 +45,19 @@ async def run_until(harness, end):
         next_due_time = await revoke_all_due(harness.worker)
         harness.clock.now = max(harness.clock(), min(end, next_due_time))
     await revoke_all_due(harness.worker)
+
+
+def list_reported_errors(harness, lease_ids):
+    """Return the distinct errors that `sys/leases/owners` shows for leases."""
+    view = harness.barrier.view(LEASE_ID_PREFIX)
+    return {read_owned_lease(view, harness.tokens.view, lease_id, ()).revocation_error for lease_id in lease_ids}
+
+
+async def test_revocation_that_an_outage_postpones_has_its_error_even_without_an_attempt(harness, owner):
+    Outage(harness, "pg")
+    lease_ids = [(await harness.lease(owner, system="pg", ttl=ttl)).secret.lease_id for ttl in (10, 20)]
+    await run_until(harness, harness.clock() + 21)
+    assert list_reported_errors(harness, lease_ids) == {"failed to revoke entry: pg cannot be reached"}
 
 
 @pytest.mark.integration
@@ -114,6 +129,7 @@ async def test_revocations_beyond_the_queue_limit_are_postponed_in_storage(harne
     harness.clock.advance(11)
     await harness.worker.scan_due()
     assert len(harness.index.view.walk("held")) == 38  # 4 more are in flight, and 8 are queued
+    assert list_reported_errors(harness, leases) == {""}
     resume.set()
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)
