@@ -94,6 +94,11 @@ class KVCaller:
         """Return whether the policies allow a request without parameters."""
         return self.authorizer.decide(operation, path).allowed
 
+    def has_capability(self, operation: Operation, path: str) -> bool:
+        """Return whether the policies grant an operation, whatever conditions or constraints they add."""
+        decision = self.authorizer.decide(operation, path, Parameters.UNKNOWN)
+        return decision.allowed or bool(decision.capability_bits & capability.REQUIRED[operation])
+
     def find_denial(self, operation: Operation, path: str) -> str | None:
         """Return why the policies forbid an operation, or None if they allow it with any parameters."""
         decision = self.authorizer.decide(operation, path, Parameters.UNKNOWN)

@@ -91,6 +91,8 @@ class SecretSource(EngineSource[TrashedSecret]):
 
     async def list_synced_paths(self, caller: KVCaller, path: str) -> list[str]:
         """Return the synced secrets at a path or below a folder that the caller may delete."""
+        if not caller.authorizer.has_mount_access(self.prefix):  # any token could otherwise start a scan
+            return []
         sync = self._components.sync
         name = path.removeprefix(self.prefix)
         if not path.endswith("/"):
@@ -106,7 +108,10 @@ class SecretSource(EngineSource[TrashedSecret]):
         )
 
     def _may_delete(self, caller: KVCaller, path: str) -> bool:
-        return any(self._find_denial(caller, path, [access]) is None for access in _DELETIONS)
+        """Return whether a deletion is granted, even if it needs approval or MFA, which the caller can then obtain."""
+        return any(
+            caller.has_capability(operation, self.build_secret_path(each, path)) for operation, each in _DELETIONS
+        )
 
     def may_see_author(self, caller: KVCaller, path: str) -> bool:
         """Return whether the caller may read the secret's metadata, which has its other authors."""
