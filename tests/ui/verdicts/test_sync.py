@@ -33,7 +33,7 @@ def mount(api):
 
 def test_developer_is_told_of_the_copies_before_every_kind_of_deletion_and_a_move(open_tab, api, mount):
     capabilities = '["create", "read", "update", "delete", "list"]'
-    paths = (f"{mount}/*", f"sys/mounts/{mount}*", "sys/move")
+    paths = (f"{mount}/*", "sys/move")
     tab = open_tab(api.address)
     tab.log_in(api.create_token("".join(f'path "{path}" {{ capabilities = {capabilities} }}\n' for path in paths)))
     dialog = tab.page.get_by_role("dialog")
@@ -47,7 +47,6 @@ def test_developer_is_told_of_the_copies_before_every_kind_of_deletion_and_a_mov
         f"{mount}/db": "Delete",
         f"{mount}/db?view=history": "Destroy version 1",
         f"{mount}/db?view=metadata": "Delete all versions",
-        f"sys/mounts/{mount}/tune": "Disable",
     }.items():
         tab.go(route)
         expect_warning(button)
@@ -62,6 +61,23 @@ def test_developer_is_told_of_the_copies_before_every_kind_of_deletion_and_a_mov
     tab.go(f"{mount}/local")
     tab.click("Delete")
     tab.expect_status("Deleted version 1")
+
+
+def test_operator_without_access_to_the_secrets_is_told_of_the_copies_before_disabling_a_mount(open_tab, api, mount):
+    tab = open_tab(api.address)
+    token = api.create_token('path "sys/mounts*" { capabilities = ["read", "update", "delete"] }')
+    tab.log_in(token, f"sys/mounts/{mount}/tune")
+    tab.click("Disable")
+    expect(tab.page.get_by_role("dialog")).to_contain_text("also deletes the cloud copies")
+
+
+def test_deletion_needs_a_confirmation_if_the_lookup_of_the_copies_fails(open_tab, api, mount):
+    tab = open_tab(api.address)
+    tab.log_in(api.token, f"{mount}/db")
+    tab.allow("status of 503")
+    tab.page.route("**/v1/sys/trash?*", lambda route: route.fulfill(status=503, json={"errors": ["no leader"]}))
+    tab.click("Delete")
+    expect(tab.page.get_by_role("dialog")).to_contain_text("also deletes the cloud copies of any synced secret")
 
 
 def test_open_pages_show_a_failed_delivery_without_a_reload(open_tab, clouds, api, mount):

@@ -14,7 +14,7 @@ import { describeMount } from "../openapi.js";
 import { h } from "../render.js";
 import { link, navigate, reload } from "../router.js";
 import { offerRevert } from "../undo.js";
-import { describeSyncedDeletion, listSyncedPaths } from "./kv/synced.js";
+import { describeSyncedDeletion } from "./kv/synced.js";
 import { canDisable, findTunePath, formatMountPath, formatType, listMountPaths } from "./mount_header.js";
 
 const TTLS = ["default_lease_ttl", "max_lease_ttl"];
@@ -117,7 +117,8 @@ const describeLoss = ({ isAuth }) =>
 
 async function confirmDisable(mount) {
 	const path = formatMountPath(mount);
-	const synced = describeSyncedDeletion(mount.type === "kv" ? await listSyncedPaths(mount.path) : []);
+	// The server names only the secrets that the token may delete, and an operator often has no access to any.
+	const synced = formatType(mount) === "kv v2" ? describeSyncedDeletion(null) : "";
 	const outcome = await confirmDeletion({
 		title: `Disable ${mount.path}?`,
 		text: `${describeLoss(mount)} ${synced}`.trim(),

@@ -314,8 +314,9 @@ export async function confirmDeletion(folder, /** @type {any[]} */ items) {
 	const effect = folder.isVersioned
 		? "Applications can no longer read them. They stay in the trash, where a token with update on undelete/ can undelete them."
 		: "This mount keeps no versions.";
-	const syncedPaths = new Set(folder.isVersioned ? await listSyncedPaths(folder.path) : []);
-	const synced = describeSyncedDeletion(due.map((row) => row.path).filter((path) => syncedPaths.has(path)));
+	const duePaths = new Set(due.map((row) => row.path));
+	const syncedPaths = folder.isVersioned ? await listSyncedPaths(folder.path) : [];
+	const synced = describeSyncedDeletion(syncedPaths?.filter((path) => duePaths.has(path)));
 	const plan = () => [
 		synced && Notice("warning", synced),
 		PlanTable(rows.map((row) => ({ ...row, text: describeDeletion(row) }))),
