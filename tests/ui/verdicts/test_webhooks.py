@@ -86,6 +86,17 @@ def test_folder_and_filter_survive_an_edit(tab, api, receiver, name, kind, folde
     assert api.read(WEBHOOKS + name)["filter"] == "operation != write"
 
 
+@pytest.mark.parametrize("event_type", ["control-group/*", "kv-v1/*"])
+def test_folder_is_rejected_with_an_event_type_that_it_would_silence(tab, api, receiver, name, event_type):
+    api.write(WEBHOOKS + name, url=receiver.url, event_types=["*/data-write", "kv-v2/destroy", "kv*", event_type])
+    tab.go(WEBHOOKS)
+    tab.click(f"Edit {name}")
+    tab.page.get_by_label("Folder").fill(f"{api.mount('kv-v2')}/shop/")
+    tab.click("Save webhook")
+    expect(tab.page.get_by_role("alert")).to_contain_text(f"would get no {event_type}. ")
+    assert api.read(WEBHOOKS + name)["filter"] == ""
+
+
 def test_webhook_is_not_healthy_after_a_failed_test(tab, api, receiver, name):
     api.write(WEBHOOKS + name, url=receiver.url, event_types="control-group/*")
     tab.go(WEBHOOKS)

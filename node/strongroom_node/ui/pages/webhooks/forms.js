@@ -36,6 +36,18 @@ async function parseFolder(text) {
 	return folder;
 }
 
+/** Return the entered event types, or all of the folder. Throws for one that the folder's filter would silence. */
+function parseEventTypes(text, folder) {
+	const patterns = splitList(text);
+	if (!folder) return patterns;
+	const prefix = folder.isVersioned ? "kv-v2/" : "kv-v1/";
+	const canMatch = (pattern) => pattern.startsWith(prefix) || prefix.startsWith(pattern.split("*")[0]);
+	const silenced = patterns.filter((pattern) => !canMatch(pattern)).join(", ");
+	if (silenced)
+		throw new Error(`With this folder, the webhook would get no ${silenced}. Enter only types of ${prefix}*, or none.`);
+	return patterns.length ? patterns : [`${prefix}*`];
+}
+
 /** Edit `webhook`, or add one if that is null. */
 export function editWebhook(webhook) {
 	const config = webhook?.config ?? DEFAULTS;
@@ -55,7 +67,7 @@ export function editWebhook(webhook) {
 		const folder = form.folder === formatFolder(stored.folder) ? stored.folder : await parseFolder(form.folder.trim());
 		const body = {
 			...(form.url.trim() && { url: form.url.trim() }),
-			event_types: splitList(form.event_types.trim() || (folder ? `kv-v${folder.isVersioned ? 2 : 1}/*` : "")),
+			event_types: parseEventTypes(form.event_types, folder),
 			namespaces: splitList(form.namespaces),
 			filter: buildFilter(folder, form.filter.trim()),
 			format: form.format,
