@@ -82,7 +82,7 @@ def test_certificate_is_ordered_and_read_through_the_generated_pages(open_tab, a
     assert key_line not in tab.page.content()
 
 
-def test_home_and_the_page_of_certificates_include_public_ones(open_tab, api, ca):
+def test_home_and_the_page_of_certificates_include_public_ones_unless_revoked(open_tab, api, ca):
     tenant = api.create_namespace()
     mount = tenant.mount("pki-external-ca")
     tenant.write(f"{mount}/config/acme-account/main", directory_url=ca.directory_url)
@@ -90,10 +90,13 @@ def test_home_and_the_page_of_certificates_include_public_ones(open_tab, api, ca
     def send(path, body=None):
         return tenant.read(path) if body is None else tenant.send("POST", path, body)[1]["data"]
 
-    for name, age_days, auto_renew in (("due", 85, False), ("new", 1, True)):
+    for name, age_days, auto_renew in (("due", 85, False), ("new", 1, True), ("retired", 85, False)):
         tenant.write(f"{mount}/role/{name}", **ROLE, auto_renew=auto_renew)
         ca.now = lambda days=age_days: time.time() - days * DAY
         obtain_certificate(send, f"{mount}/role/{name}", f"{name}.example.test")
+    current = tenant.send("LIST", f"{mount}/lookup/certs")[1]["data"]["key_info"].values()
+    [order_id] = (each["order_id"] for each in current if each["role_name"] == "retired")
+    tenant.write(f"{mount}/role/retired/order/{order_id}/revoke", reason="cessation_of_operation")
     tab = open_tab(bypass_csp=True)
     rows = tab.page.locator("tbody tr")
     tab.log_in(api.token, f"?namespace={tenant.namespace}")

@@ -30,7 +30,8 @@ async function loadBackups(signal) {
 	return { count: keys.length, statuses: statuses.filter(Boolean) };
 }
 
-const isDue = (certificate) => isRenewalDue(certificate.not_before, certificate.not_after, URGENT_DAYS);
+const isDue = (certificate) =>
+	!certificate.revoked && isRenewalDue(certificate.not_before, certificate.not_after, URGENT_DAYS);
 const areProblemsShown = () => isHealthShown() && catalog.can(PROBLEMS_PATH, "read");
 
 /** Short-lived certificates that are not due yet can fill the first pages, and must not hide one that is. */

@@ -24,7 +24,7 @@ async function readPublicPage({ mount }, { text, query, signal }) {
 	const isMatch = (row) =>
 		text
 			? hasText(row, text) || row.names.includes(wildcard)
-			: Date.parse(row.not_after) < Date.parse(query.ends_before);
+			: !row.revoked && Date.parse(row.not_after) < Date.parse(query.ends_before);
 	return { rows: (await listPublicCertificates(mount, signal)).filter(isMatch), next: null, isCut: false };
 }
 
