@@ -43,8 +43,8 @@ function createContext(signal, route = currentRoute()) {
 		guard: (isDirty) => (context.isDirty = isDirty),
 		/** Functions that return a question while leaving would lose something else (see shown_once.js). */
 		questions: [],
-		/** Run `task` repeatedly while the page is open and visible. The task handles its own errors. */
-		every: (intervalMs, task) => repeat(signal, intervalMs, task),
+		/** Run `task` and redraw, repeatedly, while the page is open and visible. The task handles its own errors. */
+		every: (intervalMs, task) => repeat(signal, intervalMs, () => Promise.resolve().then(task).finally(redraw)),
 	};
 	return context;
 }

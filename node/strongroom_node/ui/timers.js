@@ -1,7 +1,5 @@
 // Work that repeats while a page or a screen is open.
 
-import { redraw } from "./render.js";
-
 /** Run `task` repeatedly while the tab is visible, until `signal` aborts. The task handles its own errors. */
 export function repeat(/** @type {AbortSignal} */ signal, /** @type {number} */ intervalMs, task) {
 	setTimeout(async () => {
@@ -11,7 +9,6 @@ export function repeat(/** @type {AbortSignal} */ signal, /** @type {number} */ 
 		} catch (error) {
 			if (!signal.aborted) throw error;
 		} finally {
-			redraw();
 			repeat(signal, intervalMs, task);
 		}
 	}, intervalMs);

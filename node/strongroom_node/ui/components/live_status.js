@@ -1,6 +1,6 @@
 // Load a page's status again while the page is open, and say how old it is.
 
-import { PREVIEW } from "../api.js";
+import { ApprovalError, MFA_REQUIRED, PREVIEW } from "../api.js";
 import { formatTime } from "../format.js";
 import { h, redraw } from "../render.js";
 import { session } from "../session.js";
@@ -10,10 +10,12 @@ import { Notice } from "./basics.js";
 export const POLL_INTERVAL_MS = 10_000; // every poll adds entries to the audit log
 const TICK_MS = 500; // so that a tab which was hidden catches up at once
 
+const needsPrompt = (error) => error instanceof ApprovalError || MFA_REQUIRED.test(error?.message);
+
 /**
  * Call `load(options)` periodically until `signal` aborts. It passes `options` to its requests, and stores the result.
- * `start()` is the first load, which may prompt and throws. After a later failure the last status stays, and `error` is
- * set. `view(...content)` draws the status with its time.
+ * `start()` is the first load, which may prompt. If it throws, the page does not open, and nothing is polled. After a
+ * later failure the last status stays, and `error` is set. `view(...content)` draws the status with its time.
  * @param {AbortSignal} signal
  * @param {(options: object) => Promise<unknown>} load
  * @param {() => number} [getIntervalMs] The current interval. Infinity suspends the polling.
@@ -23,15 +25,18 @@ export function watchStatus(signal, load, getIntervalMs = () => POLL_INTERVAL_MS
 	let attemptedAt = 0;
 	let queue = Promise.resolve();
 	async function attempt(options) {
-		await load(options).finally(() => (attemptedAt = Date.now()));
-		loadedAt = attemptedAt;
+		await load(options);
+		attemptedAt = loadedAt = Date.now();
 		live.error = null;
 	}
 	// One at a time, because a slow poll would otherwise replace the status that was loaded after a change.
 	const refresh = () =>
 		(queue = queue
 			.then(() => attempt(PREVIEW))
-			.catch((error) => (live.error = error))
+			.catch((error) => {
+				attemptedAt = Date.now();
+				live.error = error;
+			})
 			.then(redraw));
 	function view(...content) {
 		const time = h("time", { datetime: new Date(loadedAt).toISOString() }, formatTime(loadedAt));
@@ -43,8 +48,9 @@ export function watchStatus(signal, load, getIntervalMs = () => POLL_INTERVAL_MS
 		];
 	}
 	const live = { error: null, start: () => attempt({}), refresh, view };
-	// Polls would spend the uses of a token that has a limited number.
-	const isDue = () => attemptedAt > 0 && !session.token?.num_uses && Date.now() - attemptedAt >= getIntervalMs();
+	// Polls would spend a token's limited uses. One that needs a prompt can only add another denial to the audit log.
+	const canPoll = () => attemptedAt > 0 && !session.token?.num_uses && !needsPrompt(live.error);
+	const isDue = () => canPoll() && Date.now() - attemptedAt >= getIntervalMs();
 	repeat(signal, TICK_MS, () => isDue() && refresh());
 	return live;
 }

@@ -137,7 +137,7 @@ export default async function openSites(page) {
 		allows: (path) => can(DR + path, "update", "sudo"),
 		refresh: live.refresh,
 	};
-	async function loadPromotion(options = {}) {
+	async function loadPromotion(options) {
 		if (!(state.status.timeline > 1)) return;
 		if (!state.hasSchedule && state.status.mode === "primary" && can(SCHEDULES, "list", "sudo"))
 			state.hasSchedule = await list(SCHEDULES, {}, page.signal, PREVIEW).then(
@@ -148,8 +148,7 @@ export default async function openSites(page) {
 			state.report = await read(`${DR}lost`, {}, page.signal, options).catch(() => state.report);
 	}
 	await live.start();
-	await loadPromotion();
-	page.every(REPORT_INTERVAL_MS, () => loadPromotion(PREVIEW));
+	await watchStatus(page.signal, loadPromotion, () => REPORT_INTERVAL_MS).start();
 	const activation = createActivation(state, page);
 	const SecondaryPanel = createSecondaryPanel(switchScreen);
 	return () => {
