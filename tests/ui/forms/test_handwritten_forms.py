@@ -27,6 +27,7 @@ NO_CASE = {
     **dict.fromkeys(
         ("account/passkeys.js", "mfa/add_passkey.js", "mfa/login_step.js", "setup/recovery_keys.js"), _ACTION
     ),
+    "access_review.js": _ACTION,
     "mfa/passkey_admin.js": _NEW,
     "backups/schedules.js": "needs Raft; tests/ui/jobs/test_backups.py compares the schedule",
     "denied.js": "adds a rule to a policy's text, which it shows in full",
