@@ -20,8 +20,12 @@ from strongroom_node.sdk.errors import NotFound
 _UNUSED_PORT = 1  # in the sample URLs
 _BOOKKEEPING = re.compile(
     r" (modify_index|state_key)$|^sys/quota/changes |^(counters|events|lease/when|lease/task|webhooks/state)/"
+    r"|^lease/(batch-)?tombstone"
 )
-"""Counters, events, scheduled tasks, and the key of OIDC logins in progress, which each configuration renews."""
+"""Counters, events, scheduled tasks, and the key of OIDC logins in progress, which each configuration renews.
+
+Tombstones end the tokens of a user that loses a policy, and no undo brings those back.
+"""
 
 
 class ThreadedNode:
