@@ -65,7 +65,8 @@ def test_developer_is_told_of_the_copies_before_every_kind_of_deletion_and_a_mov
 
 def test_operator_without_access_to_the_secrets_is_told_of_the_copies_before_disabling_a_mount(open_tab, api, mount):
     tab = open_tab(api.address)
-    token = api.create_token('path "sys/mounts*" { capabilities = ["read", "update", "delete"] }')
+    paths = (f"sys/mounts/{mount}*", f"{mount}/config")
+    token = api.create_token("".join(f'path "{path}" {{ capabilities = ["read", "delete"] }}\n' for path in paths))
     tab.log_in(token, f"sys/mounts/{mount}/tune")
     tab.click("Disable")
     expect(tab.page.get_by_role("dialog")).to_contain_text("also deletes the cloud copies")
