@@ -108,6 +108,7 @@ def test_roles_for_single_teams_keep_working_and_no_other_team_gains_their_polic
     guide.open("oidc")
     guide.advance("Continue", "Access")
     guide.tab.expect_text("Saving moves its policies (oidc-dev)")
+    guide.tab.expect_text("cannot be renewed")
     merge = guide.tab.page.get_by_label("Also create groups with the policies of ops")
     expect(merge).not_to_be_checked()
     merge.check()
@@ -123,7 +124,9 @@ def test_roles_for_single_teams_keep_working_and_no_other_team_gains_their_polic
     assert (log_in(guide, provider, "admins") is None) == bool(group)
     assert log_in(guide, provider, "data", email_verified=False) is None
     assert log_in(guide, provider, "dev")["entity_id"] == before["entity_id"]
-    assert "oidc-dev" in guide.api.write("auth/token/renew", token=before["client_token"])["auth"]["policies"]
+    token = {"token": before["client_token"]}
+    assert "oidc-dev" in guide.api.write("auth/token/lookup", **token)["data"]["policies"]
+    assert "log in again" in str(guide.api.send("POST", "auth/token/renew", token))
 
 
 @pytest.mark.usefixtures("existing_mount")

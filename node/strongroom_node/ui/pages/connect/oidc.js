@@ -103,7 +103,7 @@ function ExistingRole(state) {
 			"info",
 			`All teams log in through the role ${state.role}, which keeps its user claim, ${role.user_claim}.`,
 			isTeamRole(role) &&
-				` Saving moves its policies (${role.token_policies.join(", ")}) to an external group, whose members have them with every login.`,
+				` Saving moves its policies (${role.token_policies.join(", ")}) to an external group, whose members have them with every login. Its current tokens work until they expire, but cannot be renewed.`,
 		),
 		others.length > 0 &&
 			Checkbox(state, "mergesRoles", {
