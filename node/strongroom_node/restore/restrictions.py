@@ -25,30 +25,47 @@ async def require_kept_restrictions(restored: NamespaceTree, renames: Iterable[s
             for namespace in (each for each in lineage.chain if old_path.startswith(each.path)):
                 paths = (old_path.removeprefix(namespace.path), new_path.removeprefix(namespace.path))
                 with restored.keep_open(namespace.id) as runtime:
-                    name = await _find_escaped_policy(runtime.components.policies, *paths)
-                if name:
+                    escape = await _find_escape(runtime.components.policies, *paths)
+                if escape:
+                    restricting, granting = (namespace.path + name for name in escape)
                     raise BadRequest(
                         f"the snapshot was not restored: two mounts or namespaces need the path {old_path}, and at "
-                        f'{new_path} the policy "{namespace.path}{name}" would grant what it restricts now. First move '
-                        f"or delete the current {old_path}"
+                        f'{new_path} the policy "{granting}" would grant what "{restricting}" restricts now. First '
+                        f"move or delete the current {old_path}"
                     )
 
 
-async def _find_escaped_policy(policies: PolicyStore, old_path: str, new_path: str) -> str:
-    async for name in iter_time_sliced(await policies.list_names()):
-        stored = policies.read(name)
-        if stored is not None and await policies.offload(partial(_is_escaped, stored, old_path, new_path)):
-            return name
-    return ""
+async def _find_escape(policies: PolicyStore, old_path: str, new_path: str) -> tuple[str, str] | None:
+    """Return a policy whose restriction ends at the new path, and one that grants it. A token may have any two."""
+    names = await policies.list_names()
+    stored_policies = [policy async for name in iter_time_sliced(names) if (policy := policies.read(name))]
+    escaped_paths: dict[str, str] = {}
+    for stored in stored_policies:
+        paths = await policies.offload(partial(_list_escaped_paths, stored, old_path, new_path))
+        escaped_paths |= dict.fromkeys(paths, stored.name)
+    for stored in stored_policies if escaped_paths else ():
+        if path := await policies.offload(partial(_find_granted_path, stored, escaped_paths)):
+            return escaped_paths[path], stored.name
+    return None
 
 
-def _is_escaped(stored: StoredPolicy, old_path: str, new_path: str) -> bool:
+def _list_escaped_paths(stored: StoredPolicy, old_path: str, new_path: str) -> list[str]:
+    """Return the patterns that a policy restricts below the old path, but not below the new one, as the latter."""
     try:
         policy = parse_policy(stored.name, stored.text)
         patterns = [rule.path for rule in policy.rules if rule.is_limiting and rule.path.startswith(old_path)]
         acl = compile_policies([policy] if patterns else [])
-    except PolicyInvalid:  # it grants nothing
-        return False
-    # As in `is_inside`, a pattern serves as a path.
-    permissions = (acl.find_permission(Operation.READ, new_path + each.removeprefix(old_path)) for each in patterns)
-    return any(each is not None and each.grants and not each.is_restricting for each in permissions)
+    except PolicyInvalid:  # it has no effect
+        return []
+    paths = (new_path + each.removeprefix(old_path) for each in patterns)  # as in `is_inside`, a pattern is a path
+    return [path for path in paths if not ((rule := acl.find_permission(Operation.READ, path)) and rule.is_restricting)]
+
+
+def _find_granted_path(stored: StoredPolicy, paths: Iterable[str]) -> str:
+    with suppress(PolicyInvalid):
+        acl = compile_policies([parse_policy(stored.name, stored.text)])
+        for path in paths:
+            permission = acl.find_permission(Operation.READ, path)
+            if permission is not None and permission.grants and not permission.is_restricting:
+                return path
+    return ""

@@ -1,6 +1,7 @@
 """Mounts, namespaces and policies through a restore: their paths, their usage, and the report."""
 
 import re
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -272,3 +273,15 @@ async def test_rename_that_escapes_a_restriction_is_rejected(node, mount_type, g
             await node.restore(archive)
         await node.delete("sys/mounts/shop")
     await node.restore(archive)
+
+
+@pytest.mark.parametrize(("denied_path", "is_rejected"), [("shop/keys/*", True), ("shop*", False)])
+async def test_rename_that_escapes_another_policys_restriction_is_rejected(node, denied_path, is_rejected):
+    await node.write("sys/policies/acl/reader", policy='path "*" { capabilities = ["read"] }')
+    await node.write("sys/policies/acl/block", policy=f'path "{denied_path}" {{ capabilities = ["deny"] }}')
+    await node.write("sys/mounts/shop", type="kv")
+    archive = await node.save()
+    await node.delete("sys/mounts/shop")
+    await node.write("sys/mounts/shop", type="kv")
+    with pytest.raises(BadRequest, match=r"reader.* would grant .*block") if is_rejected else nullcontext():
+        await node.restore(archive)
