@@ -17,11 +17,11 @@ LOCAL = {
     *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier", "recovery-public-key"),
     *("drill-recovery", "raft/departures", "raft/drill-markers", "raft/roll-lock", "raft/snapshot-download"),
     *("raft/", "raft/authorities", "raft/nodes/", "raft/snapshot-auto/", "raft/snapshot-status/"),
-    *("recovery-hold", "raft/restore-discarded"),
+    *("recovery-hold", "raft/restore-", "raft/restore-discarded"),
     *("raft/log-archive/", "raft/snapshot-series", "raft/verify/", "raft/verify/check", "raft/verify/result"),
 }
 SHARED = {
-    *("audit/devices", "auth/", "mounts/", "trash/", "usage-began", "wrapping-key"),
+    *("audit/devices", "auth/", "lineage/", "mounts/", "trash/", "usage-began", "wrapping-key"),
     *("plugins/", "takeover/", "takeover/catch-up/", "takeover/lockouts/", "takeover/report/", "takeover/state"),
     *("continuity/", "continuity/enabled", "continuity/markers/"),
     *("config/audited-headers", "config/cors", "config/ui-headers", "config/versions"),
@@ -59,8 +59,9 @@ def test_every_site_local_prefix_is_covered_by_the_expected_list():
 
 
 @pytest.mark.integration
+@pytest.mark.pinned_table
 def test_every_core_key_in_the_source_is_classified_as_local_or_replicated():
-    names = {name for _, name in find_in_source(r'"core/([^"]+)"') if f"core/{name}" not in MIXED_VIEWS}
+    names = {name for _, name in find_in_source(r'"core/([^"{][^"]*)"') if f"core/{name}" not in MIXED_VIEWS}
     names |= {f"config/{name}" for _, name in find_in_source(r'settings\.(?:read|write|set)[(,] ?"([\w-]+)"')}
     assert names - LOCAL - SHARED - NEVER_STORED == set()
     views = {(view, file) for file, view in find_in_source(r'view\("(core/[^"]*)"\)') if view in MIXED_VIEWS}

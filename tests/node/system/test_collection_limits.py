@@ -11,6 +11,7 @@ MANUAL = Path(__file__).parents[3] / "docs/reference/limits.md"
 
 
 @pytest.mark.integration
+@pytest.mark.pinned_table
 def test_every_listing_in_the_source_has_a_row_or_a_reason():
     declared = set(" ".join([*(row.sites for row in ROWS), *OTHER_SITES.values()]).split())
     assert sorted(find_sites() ^ declared) == [], "update tests/support/costs/collection_limits.py"

@@ -196,7 +196,7 @@ OTHER_SITES = {
     "its callers pass a page size, or have a row": (
         "events/retention:_PREFIX expiration/revocation_queues:prefix lease_index/index:due "
         "lease_index/index:token/ namespaces/ledger:for_view sync/store:queue/ sdk/concurrency/record_scan:_prefix "
-        "identity/alias_index:prefix"
+        "identity/alias_index:prefix sync/store:secrets/"
     ),
     "the server adds records by time or by external system": (
         "audit/anchors:_view audit/anchors:chain usage/census:_view engines/pki/acme/quotas:prefix "
@@ -205,6 +205,10 @@ OTHER_SITES = {
     ),
     "it reads a page at a time, and yields after each move": "engines/kv/move_journal:MOVES system/kv_tools/undo:move_search",
     "it reads a page at a time, and yields between the share links": "core/shares:expiry/",
+    "it lists only the aliases of one entity": "identity/mount_aliases:each",
+    "`CredentialIndex.load_records` yields between the records": (
+        "system/policy_tools/principals:engine system/policy_tools/successors:_engine"
+    ),
     "it lists only the deleted namespaces of one name": "namespaces/trash:prefix",
     "the loop waits for a commit or an external system after each record": (
         "engines/azure/roles:APPLICATIONS engines/gcp/cleanup:INVENTORIES"
@@ -215,7 +219,7 @@ OTHER_SITES = {
         "backup/snapshots/restore_keys:share_backups "
         "backup/snapshots/opener:statuses backup/snapshots/restorer:schedules backup/snapshots/restorer:view "
         "system/mounts/plugin_pins:engine.components.plugins.external system/mounts/plugins:plugins.external "
-        "backup/log_archive/drill:results_tx"
+        "backup/log_archive/drill:results_tx system/events/webhooks:engine.components.plugins.external"
     ),
     "a background scan of the active node paces itself over the names": (
         "runtime/problems/rejected_records:view sdk/records:prefix"
@@ -226,7 +230,8 @@ OTHER_SITES = {
         "engines/pki/restore:_KEYS.records engines/pki/restore:self.records engines/pki_external_ca/restore:ROLES "
         "identity/restore:index namespaces/deletion:view namespaces/ledger:names restore/contents:parent "
         "restore/credentials:NAMESPACE_PREFIX restore/credentials:get_child_names_view "
-        "restore/credentials:records_view restore/report:view"
+        "restore/credentials:records_view restore/report:view engines/pki/restore:DEFERRED_REVOCATION_PREFIX "
+        "engines/transit/restore:TRASH"
     ),
     "an external plugin lists its own keys": (
         "plugin_host/backend/callbacks:prefix plugin_host/backend/storage:_LONG_PREFIX "
