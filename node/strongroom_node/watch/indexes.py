@@ -9,7 +9,7 @@ from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.path import Path
 
 KEYS_MAX: Final = 4096
-"""Maximum number of storage keys that one check of a watch may read or list. That many take about two milliseconds."""
+"""How many storage keys one check of a watch may read, and how many it may list. Each takes about two milliseconds."""
 
 LISTING_NAMES_MAX: Final = 1000
 CACHED_PATHS_MAX: Final = 4096

@@ -109,6 +109,14 @@ async def test_large_listings_cannot_be_watched_and_must_be_polled(node, monkeyp
     assert result["refused"] == dict.fromkeys(("v1/a/", "v1/c/"), "cannot be watched")
 
 
+async def test_listings_that_reach_the_limit_leave_the_secrets_of_the_watch_watched(node, monkeypatch):
+    monkeypatch.setattr(endpoint, "KEYS_MAX", 2)
+    for path in ("a/1", "a/2"):
+        await node.request("update", f"v1/{path}", x="1")
+    result = await watch(node, paths=dict.fromkeys(("v1/a/", "v1/a/1", "v1/a/2", "v1/a/3", "v1/b/")))
+    assert result["refused"] == dict.fromkeys(("v1/a/3", "v1/b/"), "cannot be watched")
+
+
 async def test_unwatchable_path_is_rejected_without_failing_the_other_paths_of_the_watch(node):
     await node.request("update", "sys/mounts/db", type="database")
     paths = ("v1/" + "a" * 600, "v1/" + "a" * 600 + "/", "db/static-creds/a b", "db/creds/app")

@@ -162,14 +162,15 @@ async def _compute_watch_result(
     """
     current: dict[str, int | str] = dict.fromkeys(query.previous_indexes, _UNWATCHABLE)
     changed_expiries: dict[str, int] = {}
-    remaining_keys = KEYS_MAX
+    # Separate budgets, or the listings of a few dozen folders would leave none for the secrets that they name.
+    remaining_keys = dict.fromkeys((Operation.READ, Operation.LIST), KEYS_MAX)
     for namespace_id, targets in query.targets_by_namespace.items():
         pending = deque(targets.items())
         try:
             while pending:
                 with descendants.keep_open(namespace_id) as components:
                     components.descendants.require_unlocked()
-                    remaining_keys = _read_indexes(
+                    _read_indexes(
                         components, query, pending, current, remaining_keys, pacer, changed_expiries=changed_expiries
                     )
                 await pacer.add_work(0)  # yield to the event loop if the time slice has ended
@@ -188,28 +189,30 @@ def _read_indexes(
     query: _Query,
     pending: deque[tuple[str, str]],
     current: dict[str, int | str],
-    remaining_keys: int,
+    remaining_keys: dict[Operation, int],
     pacer: Pacer,
     *,
     changed_expiries: dict[str, int],
-) -> int:
+) -> None:
     """Read the indexes of the `pending` paths and leases into `current`, until it is time to yield to the event loop.
 
-    Return the new `remaining_keys`, the budget of storage keys for this check. Raises PolicyNotCompiled.
+    Deduct the storage keys from `remaining_keys`, the budgets of this check. Raises PolicyNotCompiled.
     """
     try:
         entry, authorizer = components.authorizers.open_stream(query.token, query.address)
     except PermissionDenied:
         current |= dict.fromkeys(query.targets_by_namespace[components.namespace.id], _DENIED)
         pending.clear()
-        return remaining_keys
+        return
     while pending:
         target, path = pending.popleft()
         if target in query.leases:
             current[target] = _get_lease_validity(components, entry, target)
         else:
-            current[target], key_count = _get_path_index(components, authorizer, path, has_budget=remaining_keys > 0)
-            remaining_keys -= key_count
+            operation = _select_operation(path)
+            has_budget = remaining_keys[operation] > 0
+            current[target], key_count = _get_path_index(components, authorizer, path, has_budget=has_budget)
+            remaining_keys[operation] -= key_count
         if target in query.previous_expiries and isinstance(current[target], int):
             expires_at = authorizer.find_expiry(entry, _select_operation(path), path)
             expiry = int(expires_at) if expires_at < _EXPIRY_MAX else 0
@@ -221,7 +224,6 @@ def _read_indexes(
                 components.usage.requests.count_watch(entry, path)
         if pacer.is_due:
             break
-    return remaining_keys
 
 
 def _get_lease_validity(components: Components, entry: TokenEntry, lease_id: str) -> int | str:
