@@ -295,6 +295,7 @@ class _WatchBatch:
                 entry.excluded_until = now + REQUEST_BACKOFF.compute_delay(entry.denials, self._clock.random())
                 entry.fall_back(WatchState.DENIED)
             elif reason is not None:
+                self._report_polled_listing(entry)
                 # Retry later: the path's mount may be moving, or the server may be upgraded.
                 was_watched, entry.index, entry.excluded_until = entry.index is not None, None, now + WAIT_SECONDS
                 entry.fall_back()
@@ -308,6 +309,13 @@ class _WatchBatch:
             self._failures = 0
         else:
             self._back_off(started_at)
+
+    def _report_polled_listing(self, entry: WatchEntry) -> None:
+        """Report the first rejection of a listing, whose size can end its watch. A cache does not poll."""
+        is_repeated = entry.index is None and entry.excluded_until > -math.inf
+        if entry.name.endswith("/") and not is_repeated and not self._tracks_access:
+            reason = "it has too many names, or its engine has no watches"
+            self._on_error("watch", ClientError(f"{entry.name} cannot be watched, and is polled instead: {reason}"))
 
     def _handle_failure(self, error: ClientError, started_at: float) -> None:
         if not isinstance(error, RequestFailed) or error.is_transient:

@@ -131,6 +131,22 @@ async def test_rejected_paths_are_dropped_from_the_watch_and_a_denied_one_is_ret
     assert (a.is_watched, denied.is_watched, plain.is_watched) == (True, True, False)
 
 
+@pytest.mark.parametrize(("tracks_access", "warnings"), [(False, 1), (True, 0)])
+async def test_listing_that_is_polled_instead_of_watched_is_reported_once(
+    scripted, session, clock, start, tracks_access, warnings
+):
+    refusal = result(refused=dict.fromkeys(("large/", "plain"), "cannot be watched"))
+    scripted.script(WATCH, refusal, refusal)
+    errors = []
+    watcher = Watcher(session, on_error=lambda _, error: errors.append(str(error)), tracks_access=tracks_access)
+    watcher.watch_path("large/")
+    watcher.watch_path("plain")
+    start(watcher.run())
+    await clock.skip(watcher_module.WAIT_SECONDS)
+    await wait_until(lambda: len(scripted.requests) == 2 and watcher_module.WAIT_SECONDS in clock.delays)
+    assert [error.split()[0] for error in errors] == ["large/"] * warnings
+
+
 @pytest.mark.parametrize(("response", "connections"), [(result({"a": 1}), 1), (WAITING, 2)], ids=["result", "waiting"])
 async def test_entries_that_arrive_before_the_first_response_share_the_next_request(
     scripted, watcher, monkeypatch, response, connections
