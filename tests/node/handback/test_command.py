@@ -8,6 +8,7 @@ import gzip
 import io
 import json
 import os
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -94,6 +95,14 @@ def test_storage_is_written_only_with_yes_and_consent_to_each_omission(handback,
     assert json.loads(returned.list_records("kv/")["a"]) == {"value": SECRET}
     assert (returned.seal_config["secret_shares"], returned.seal_config["secret_threshold"]) == (3, 2)
     assert {path.stat().st_mode & 0o077 for path in tmp_path.glob("out/**/*")} == {0}
+
+
+def test_core_dumps_are_disabled_before_the_snapshot_is_read(handback, monkeypatch):
+    calls = []
+    for number in range(2):  # a name that the first run has bound would miss the second replacement
+        monkeypatch.setattr(process_memory, "disable_core_dumps", partial(calls.append, number))
+        assert handback(b"no snapshot", [])[0] == 1
+    assert calls == [0, 1]
 
 
 @pytest.mark.guarantee(label="G5")

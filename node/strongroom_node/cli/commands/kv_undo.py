@@ -25,7 +25,7 @@ from strongroom_node.cli.progress import ProgressLine, track_upload
 from strongroom_node.cli.times import parse_time_flag
 lazy from strongroom_node.backup.log_archive.bundle import download_backup
 lazy from strongroom_node.backup.log_archive.errors import ArchiveError
-lazy from strongroom_storage.process_memory import disable_core_dumps
+lazy from strongroom_storage import process_memory
 
 _ERROR_PREFIX: Final = "Error undoing changes"
 _MOVE_HINT: Final = "Undo does not reverse a move. To do that, move the secrets back."
@@ -56,7 +56,7 @@ def _undo_changes(context: Context) -> int:
 
 def _download_backup(context: Context, time: Any, file: Any) -> bool:
     """Download the encrypted objects that lead to an RFC 3339 time. Return whether they include a log."""
-    disable_core_dumps()
+    process_memory.disable_core_dumps()
     flags = context.flags
     try:
         with ProgressLine(context.streams.stderr) as progress:

@@ -12,7 +12,7 @@ from strongroom_node.cli.commands.snapshot_verify import create_share_reader
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.progress import ProgressLine, format_seconds
-lazy from strongroom_storage.process_memory import disable_core_dumps
+lazy from strongroom_storage import process_memory
 
 EXIT_FAILED: Final = 1
 _WRITE_PHASE: Final = "Writing"
@@ -22,7 +22,7 @@ class OfflineRun:
     """One run of a command that fills an empty storage. The last of its `phases` writes, and runs only with -yes."""
 
     def __init__(self, context: Context, noun: str, phases: Sequence[str], *, is_recovery_key: bool = False) -> None:
-        disable_core_dumps()  # this process will hold the root key
+        process_memory.disable_core_dumps()  # this process will hold the root key
         self._phases = phases
         self._step_count = len(phases) - (not context.flags.get_bool("yes"))
         self._interrupted_message = f"The {noun} was interrupted. Nothing was written."

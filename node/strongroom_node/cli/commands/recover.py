@@ -16,7 +16,7 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.times import parse_time_flag
 lazy from strongroom_node.recovery.listing import list_backups
 lazy from strongroom_node.recovery.run import RecoveryFailed, RecoveryOptions, RecoveryResult, RecoveryTarget, recover
-lazy from strongroom_storage.process_memory import disable_core_dumps
+lazy from strongroom_storage import process_memory
 
 _STEPS: Final = ("Reading", "Replaying", "Decrypting", "Checking versions", "Starting mounts", "Writing")
 
@@ -50,7 +50,7 @@ def _list_backups(context: Context) -> int:
     for name in ("only-revocations", "recovery-keys", "to-index", "to-time", "yes"):
         if flags.is_provided(name):
             raise UsageFailed(f"-{name} does not apply to -list")
-    disable_core_dumps()
+    process_memory.disable_core_dumps()
     try:
         report = list_backups(flags.get_string("from"), flags.get_string("backup"))
     except RecoveryFailed as error:

@@ -32,7 +32,7 @@ lazy from strongroom_node.recovery.drill import (
     load_seals,
     recover_marker,
 )
-lazy from strongroom_storage.process_memory import disable_core_dumps
+lazy from strongroom_storage import process_memory
 
 POLICY: Final = """path "sys/drill/recovery*" {
   capabilities = ["update", "sudo"]
@@ -69,7 +69,7 @@ class RecoveryDrill:
         self._client = client
         self._shares: dict[int, str] = {}
         self._archive = self._choose_archive()
-        disable_core_dumps()
+        process_memory.disable_core_dumps()
         self._seals, untested_keys = self._choose_keys()
         self.plan: Body = {
             "kind": "recovery",

@@ -20,7 +20,7 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.progress import ProgressLine, format_seconds, track_upload
 lazy from strongroom_node.takeover.errors import TakeoverFailed
 lazy from strongroom_node.takeover.source import authenticate_snapshot
-lazy from strongroom_storage.process_memory import disable_core_dumps
+lazy from strongroom_storage import process_memory
 
 _UNKNOWN_OUTCOME: Final = (
     "The cluster applies a catch-up completely or not at all. `read sys/takeover` shows the Raft index of its data, and"
@@ -67,7 +67,7 @@ def send_snapshot(context: Context, accepted_omissions: Collection[str]) -> tupl
 
 
 def _authenticate_snapshot(context: Context, path: str) -> None:
-    disable_core_dumps()
+    process_memory.disable_core_dumps()
     try:
         authenticate_snapshot(path, context.flags.get_list("from-config"), context.environment)
     except TakeoverFailed as error:
