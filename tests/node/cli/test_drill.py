@@ -1,13 +1,15 @@
 """`operator drill` against a fake server that can lose writes."""
 
 import json
+import runpy
+import sys
 
 import pytest
 from support.fakes.vault import FakeRequest, FakeResponse, FakeVault, running_fake
 
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
-from strongroom_node.cli.commands import drill
+from strongroom_node.cli.commands import drill, recovery_drill
 from strongroom_node.cli.drill import load
 from strongroom_node.cli.drill.addresses import find_reachable_standbys, is_active_node
 from strongroom_node.cli.drill.load import OperationStats, RequestSample, summarize_samples
@@ -219,3 +221,10 @@ def test_reason_that_no_poll_has_seen_before_the_deadline_is_printed(strongroom,
     monkeypatch.setattr(drill, "_wait_for_outcome", lambda _clients, started, *_: started)
     outcome = run_drill(strongroom)
     assert (outcome.code, "aborted: another node failed: n2" in outcome.out) == (1, True)
+
+
+def test_recovery_drill_without_the_server_fails_before_its_first_request(monkeypatch):
+    monkeypatch.setitem(sys.modules, "strongroom_node.recovery.drill", None)
+    module = runpy.run_path(recovery_drill.__file__)  # a new copy, whose lazy imports have not run
+    with pytest.raises(ModuleNotFoundError):
+        module["RecoveryDrill"](None, None)

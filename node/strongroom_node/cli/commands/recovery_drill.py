@@ -65,6 +65,7 @@ class RecoveryDrill:
     """One drill. The constructor plans it without changing anything, and raises CommandFailed or ClientError."""
 
     def __init__(self, context: Context, client: SyncClient) -> None:
+        _ = recover_marker  # imports the server now, so that a machine without it fails before a marker is written
         self._context = context
         self._client = client
         self._shares: dict[int, str] = {}
