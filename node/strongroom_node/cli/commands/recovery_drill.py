@@ -32,7 +32,7 @@ lazy from strongroom_node.recovery.drill import (
     load_seals,
     recover_marker,
 )
-lazy from strongroom_storage.process_memory import disable_core_dumps
+lazy from strongroom_storage import process_memory
 
 POLICY: Final = """path "sys/drill/recovery*" {
   capabilities = ["update", "sudo"]
@@ -65,11 +65,12 @@ class RecoveryDrill:
     """One drill. The constructor plans it without changing anything, and raises CommandFailed or ClientError."""
 
     def __init__(self, context: Context, client: SyncClient) -> None:
+        _ = recover_marker  # imports the server now, so that a machine without it fails before a marker is written
         self._context = context
         self._client = client
         self._shares: dict[int, str] = {}
         self._archive = self._choose_archive()
-        disable_core_dumps()
+        process_memory.disable_core_dumps()
         self._seals, untested_keys = self._choose_keys()
         self.plan: Body = {
             "kind": "recovery",
