@@ -11,7 +11,7 @@ from benchmarks.jobs.folders import LISTINGS
 from benchmarks.jobs.job import Bound, Job, Rounds, list_secrets, list_writes
 from benchmarks.jobs.workspace import Request, Workspace
 from benchmarks.macro.certificates import create_ca, sign_leaves
-from benchmarks.macro.peers import AUDIT
+from benchmarks.macro.peers import AUDIT, OURS
 
 TEAM_SIZE = 25
 SAVES = 20
@@ -115,7 +115,7 @@ def save_group(space: Workspace, size: int) -> Rounds:
         for _ in range(SAVES):
             current = cluster.root(cluster["n0"], "GET", path)
             body = {"member_entity_ids": current.data["member_entity_ids"][1:]}
-            headers = {"If-Match": current.headers.get("ETag", "*")}
+            headers = {"If-Match": current.headers["ETag"] if space.peer.name == OURS else "*"}
             if (reply := cluster["n0"].request("POST", path, body, cluster.token, headers)).status >= 300:
                 raise SystemExit(f"a save failed: {reply.errors}")
 

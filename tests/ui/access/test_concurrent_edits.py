@@ -222,7 +222,8 @@ def test_member_that_is_removed_at_the_same_moment_does_not_return(tab, api):
     api.write(path, member_entity_ids=[leaver])
     tab.go(f"identity/entity/id/{joiner}")
     tab.click("Edit")
-    pick(tab, "Groups", name)
+    tab.page.get_by_role("combobox", name="Groups", exact=True).fill(name)
+    tab.page.get_by_role("option", name=name).click()  # a name becomes an ID only once the groups are loaded
     tab.save_just_before(path, lambda: api.write(path, member_entity_ids=[]))
     tab.click("Save")
     tab.expect_status("Saved")
