@@ -17,11 +17,15 @@ FOREGROUND_DELAY_FACTOR: Final = 0.0
 
 
 async def iter_key_pages(
-    view: StorageView, path: str, delay_factor: float = BACKGROUND_DELAY_FACTOR, *, page_size: int | None = None
+    view: StorageView,
+    path: str,
+    delay_factor: float = BACKGROUND_DELAY_FACTOR,
+    *,
+    page_size: int | None = None,
+    after: str = "",
 ) -> AsyncIterator[list[str]]:
     """Yield the keys below a path in sorted pages. The delay after a page is `delay_factor` times its duration."""
     page_size = page_size or PAGE_SIZE
-    after = ""
     while True:
         started_at = time.perf_counter()
         keys = view.walk(path, after, page_size)

@@ -395,7 +395,7 @@ CROWDS = {
     "entity-batches": Crowd(fill_entity_batches),
     "merged-entities": Crowd(fill_merge, count=SOURCES_MAX, unpaced=("entity/merge",)),
     "merged-memberships": Crowd(
-        fill_merged_memberships, count=TENANT_RECORDS_MAX - 1, unpaced=("entity/merge", "policies/review")
+        fill_merged_memberships, count=TENANT_RECORDS_MAX - 1, unpaced=("entity/merge", "sys/who", "policies/review")
     ),
     "memberships": Crowd(
         fill_memberships,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
-from strongroom_node.expiration.key_scan import PAGE_SIZE
+from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.expiration.owners import Owner, derive_owner, get_token_origin
 from strongroom_node.identity import keys, token_creators
 from strongroom_node.identity.display_names import find_display_name
@@ -108,10 +108,10 @@ class PrincipalIndex:
     ) -> AsyncGenerator[tuple[ScanPosition, Principal | None]]:
         """Yield each position after a cursor's, with its principal unless that is gone. The kinds are sorted."""
         entities = components.identity.view.sub_view(keys.ENTITY)
-        entity_id = after.name
-        while after.mount <= "entity" and (page := entities.walk("", entity_id, PAGE_SIZE)):
-            async for entity_id in iter_time_sliced(page):
-                yield ScanPosition("entity", entity_id), self._describe_entity(components, entity_id)
+        if after.mount <= "entity":
+            async for page in iter_key_pages(entities, "", FOREGROUND_DELAY_FACTOR, after=after.name):
+                async for entity_id in iter_time_sliced(page):
+                    yield ScanPosition("entity", entity_id), self._describe_entity(components, entity_id)
         if after.mount <= "role":
             start = bisect_right(self.records, after.name if after.mount == "role" else "", key=itemgetter(0))
             async for key, record in iter_time_sliced(self.records[start:]):
@@ -127,7 +127,7 @@ class PrincipalIndex:
             return None
         credentials = self.credentials.list_credentials(components, entity)
         credentials = credentials or [build_unusable_credential(components, entity)]
-        actors = tuple(Actor("", each) for each in (entity.id, *entity.merged_ids))
+        actors = tuple([Actor("", each) for each in (entity.id, *entity.merged_ids)])
         name = find_display_name(entity)
         if not name and (role := self._find_application_role(components, entity, credentials)):
             return Principal(
