@@ -203,7 +203,8 @@ async def pair(vault):
     mount, clock = f"pki-{time.monotonic_ns()}", FakeClock(time.time())
     assert vault.write(f"sys/mounts/{mount}", {"type": "pki"})[1] is None
     store = await open_memory(clock)
-    yield Pair(vault, mount, Mounted(store, ENGINE, build_mount("pki"), clock))
+    ours = build_mount("pki", max_lease_ttl=768 * 3600)  # Vault's default, which here limits a root only if it is set
+    yield Pair(vault, mount, Mounted(store, ENGINE, ours, clock))
     await store.close()
 
 
