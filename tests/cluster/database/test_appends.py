@@ -7,7 +7,7 @@ from support.harness.polling import wait_until
 
 from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
-from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
+from strongroom_cluster.errors import ProposalRejected, ProposalRejectedByStorage, ProposalTimedOut
 from strongroom_storage.errors import StoreFull
 
 
@@ -115,7 +115,7 @@ async def test_proposal_queued_behind_a_rejected_one_is_not_appended():
     proposals = [queue.add(b"first"), queue.add(b"second")]
     await queue.run()
     assert len(appended) == 1
-    assert [type(proposal.exception()) for proposal in proposals] == [ProposalRejected] * 2
+    assert [type(proposal.exception()) for proposal in proposals] == [ProposalRejectedByStorage] * 2
 
 
 async def test_entry_that_commits_as_leadership_is_lost_is_not_acknowledged_before_it_is_applied():

@@ -1,8 +1,6 @@
 """`server`: conversion of flags to server options."""
 
 import io
-import sys
-import types
 
 import pytest
 
@@ -54,9 +52,7 @@ def test_server_needs_a_config_path_or_dev_mode(strongroom) -> None:
 
 def test_server_command_runs_the_server_and_warns_of_ignored_flags(strongroom, monkeypatch: pytest.MonkeyPatch) -> None:
     calls: list[ServerOptions] = []
-    module = types.ModuleType("strongroom_node.server.start")
-    module.run = lambda server_options: calls.append(server_options) or 3  # type: ignore[attr-defined,func-returns-value]
-    monkeypatch.setitem(sys.modules, "strongroom_node.server.start", module)
+    monkeypatch.setattr("strongroom_node.server.start.run", lambda server_options: calls.append(server_options) or 3)
     assert strongroom("server", "-dev").code == 3
     assert calls[0].dev
     outcome = strongroom("server", "-dev-ha", "-dev-latency=5", "-exit-on-core-shutdown")
