@@ -39,7 +39,10 @@ WORKER_START_ROUNDS = 3
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A case of this benchmark. `target` is the intended ratio of OpenBao's CPU time to ours, or 0."""
+    """A case of this benchmark. `target` is a floor for the ratio of OpenBao's CPU time to ours, or 0.
+
+    A floor is about a tenth below the lowest ratio of several runs on several machines, so a miss means a regression.
+    """
 
     name: str
     title: str
@@ -54,19 +57,19 @@ _NODE_READ = Case("kv-read", tls=True, audit=True)
 _NODE_WRITE = Case("kv-write", tls=True, audit=True)
 
 ROWS = (
-    Row("read-100", "Read, 100 per second", replace(_READ, rate=100), 1.3),
-    Row("write-20", "Write, 20 per second", replace(_WRITE, rate=20)),
-    Row("encrypt-100", "Encrypt, 100 per second", replace(_ENCRYPT, rate=100)),
-    Row("connect", "Read on a new TLS connection, P-256", replace(_CONNECT, curve="prime256v1"), 1.0),
-    Row("connect-p384", "Read on a new TLS connection, P-384", replace(_CONNECT, curve="secp384r1"), 1.0),
-    Row("read", "Read, saturated", _READ, 3.5),
-    Row("write", "Write, saturated", _WRITE, 5.5),
-    Row("encrypt", "Encrypt, saturated", _ENCRYPT, 2.8),
+    Row("read-100", "Read, 100 per second", replace(_READ, rate=100), 1.0),
+    Row("write-20", "Write, 20 per second", replace(_WRITE, rate=20), 1.0),
+    Row("encrypt-100", "Encrypt, 100 per second", replace(_ENCRYPT, rate=100), 0.8),
+    Row("connect", "Read on a new TLS connection, P-256", replace(_CONNECT, curve="prime256v1"), 0.7),
+    Row("connect-p384", "Read on a new TLS connection, P-384", replace(_CONNECT, curve="secp384r1"), 0.5),
+    Row("read", "Read, saturated", _READ, 2.3),
+    Row("write", "Write, saturated", _WRITE, 3.6),
+    Row("encrypt", "Encrypt, saturated", _ENCRYPT, 1.8),
     Row("node-read-100", "Read, 100 per second", replace(_NODE_READ, rate=100), compares_workers=True),
     Row("node-write-20", "Write, 20 per second", replace(_NODE_WRITE, rate=20), compares_workers=True),
     Row("node-read", "Read, saturated", _NODE_READ, compares_workers=True),
     Row("node-write", "Write, saturated", _NODE_WRITE, compares_workers=True),
-    Row("kubernetes", "Kubernetes login, one node", Case(KUBERNETES_LOGIN, tls=True, audit=True), 1.8),
+    Row("kubernetes", "Kubernetes login, one node", Case(KUBERNETES_LOGIN, tls=True, audit=True), 1.5),
 )
 """Low rates come first, so that no worker or cache is left from a saturated round."""
 

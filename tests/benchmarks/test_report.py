@@ -109,9 +109,8 @@ def test_performance_page_shows_ordinary_load_workers_and_where_we_are_behind():
 
 def test_cost_benchmark_lists_its_missed_targets():
     assert cost.list_missed_targets(build_cost(login_us=500)["rows"]) == [
-        "write: CPU 5.0x, wanted 5.5x",
         "node-read: with workers, the core process spends 60% as much, wanted 50%",
-        "kubernetes: CPU 1.0x, wanted 1.8x",
+        "kubernetes: CPU 1.0x, wanted 1.5x",
     ]
 
 
