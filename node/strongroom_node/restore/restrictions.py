@@ -5,13 +5,11 @@ from contextlib import suppress
 from functools import partial
 
 from strongroom_node.namespaces.tree import NamespaceTree
-from strongroom_node.policy.acl import compile_policies
-from strongroom_node.policy.parse import PolicyInvalid, parse_policy
-from strongroom_node.policy.store import PolicyStore, StoredPolicy
+from strongroom_node.policy.mistakes.renames import find_granted_path, list_escaped_paths
+from strongroom_node.policy.store import PolicyStore
 from strongroom_node.restore.placement import LATER_SUFFIX, RESTORED_SUFFIX
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.request import Operation
 
 
 async def require_kept_restrictions(restored: NamespaceTree, renames: Iterable[str]) -> None:
@@ -41,31 +39,9 @@ async def _find_escape(policies: PolicyStore, old_path: str, new_path: str) -> t
     stored_policies = [policy async for name in iter_time_sliced(names) if (policy := policies.read(name))]
     escaped_paths: dict[str, str] = {}
     for stored in stored_policies:
-        paths = await policies.offload(partial(_list_escaped_paths, stored, old_path, new_path))
+        paths = await policies.offload(partial(list_escaped_paths, stored.name, stored.text, old_path, new_path))
         escaped_paths |= dict.fromkeys(paths, stored.name)
     for stored in stored_policies if escaped_paths else ():
-        if path := await policies.offload(partial(_find_granted_path, stored, escaped_paths)):
+        if path := await policies.offload(partial(find_granted_path, stored.name, stored.text, escaped_paths)):
             return escaped_paths[path], stored.name
     return None
-
-
-def _list_escaped_paths(stored: StoredPolicy, old_path: str, new_path: str) -> list[str]:
-    """Return the patterns that a policy restricts below the old path, but not below the new one, as the latter."""
-    try:
-        policy = parse_policy(stored.name, stored.text)
-        patterns = [rule.path for rule in policy.rules if rule.is_limiting and rule.path.startswith(old_path)]
-        acl = compile_policies([policy] if patterns else [])
-    except PolicyInvalid:  # it has no effect
-        return []
-    paths = (new_path + each.removeprefix(old_path) for each in patterns)  # as in `is_inside`, a pattern is a path
-    return [path for path in paths if not ((rule := acl.find_permission(Operation.READ, path)) and rule.is_restricting)]
-
-
-def _find_granted_path(stored: StoredPolicy, paths: Iterable[str]) -> str:
-    with suppress(PolicyInvalid):
-        acl = compile_policies([parse_policy(stored.name, stored.text)])
-        for path in paths:
-            permission = acl.find_permission(Operation.READ, path)
-            if permission is not None and permission.grants and not permission.is_restricting:
-                return path
-    return ""
