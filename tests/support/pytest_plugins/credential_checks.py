@@ -28,7 +28,7 @@ PUBLIC_ID_PREFIXES = (
     *("identity/entity/", "identity/alias/", "identity/group/", "identity/group-alias/", "identity/scim/"),
     *("approle:accessor/", "pki:issuer/", "pki:key/", "pki:list/", "ssh:issuer/"),
     *("transit:trash/", "transit:version/"),
-    *(f"{method}:.trashed-aliases/" for method in ("approle", "userpass")),
+    *(f"{method}:.trashed-aliases/" for method in ("approle", "jwt", "userpass")),
     *("pki-external-ca:order/", "pki-external-ca:open/", "pki-external-ca:serial/", "pki-external-ca:revocation/"),
     # The IDs of a method and an entity, which select a factor but do not replace it.
     *("mfa/method/", "mfa/secret/", "mfa/tries/", "mfa/invitation/"),
