@@ -14,7 +14,7 @@ from support.pytest_plugins.parts import is_main
 
 TESTS = Path(__file__).resolve().parents[2]
 GATE_STAGES = {"unit", "integration", "conformance", "interop", "ui", "site"}
-GATE_TEST_SECONDS_MAX = 0.4
+GATE_TEST_SECONDS_MAX = 0.2
 """An integration test with a higher recorded CPU time leaves the gate. This limit sets the gate's duration."""
 
 Predicate = Callable[[pytest.Item], bool]
