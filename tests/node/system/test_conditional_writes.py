@@ -1,6 +1,7 @@
 """A write with `If-Match` or `If-None-Match` changes a record only if that is still as its caller has read it."""
 
 import asyncio
+from contextvars import Context
 
 import pytest
 from support.harness.namespaces import create_namespaces
@@ -114,15 +115,18 @@ async def test_write_of_several_transactions_does_not_fail_on_its_own_changes(no
     assert (await node.request("read", GROUP)).data["member_entity_ids"] == sorted(members[3:])
 
 
-async def test_change_while_the_handler_awaits_is_detected(node):
+async def test_change_while_the_handler_awaits_is_detected(node, monkeypatch):
     path = "auth/userpass/users/ann"
     await node.request("update", "sys/auth/userpass", type="userpass")
     await node.request("update", path, password="first password", token_policies=["kept"])
     headers = await read_tag(node, path)
-    hashing = node.request("update", path, headers=headers, password="second password", token_policies=["kept"])
-    stale, _ = await asyncio.gather(
-        hashing, node.request("update", f"{path}/policies", token_policies=["deny"]), return_exceptions=True
-    )
+
+    async def change_policies(_engine, _request):
+        write = node.request("update", f"{path}/policies", token_policies=["deny"])
+        await asyncio.create_task(write, context=Context())  # as another client's request
+
+    monkeypatch.setattr("strongroom_node.auth.userpass.users._resolve_password_hash", change_policies)
+    stale = await node.expect_error("update", path, headers=headers, token_policies=["kept"])
     assert isinstance(stale, PreconditionFailed)
     assert (await node.request("read", path)).data["token_policies"] == ["deny"]
 

@@ -1,6 +1,7 @@
 """The entity index finds what the scan finds, at a cost that does not depend on other people's tokens."""
 
 import asyncio
+from contextvars import ContextVar
 
 import pytest
 from support.harness.namespaces import list_keys
@@ -39,7 +40,15 @@ async def test_offboarding_reads_no_token_of_other_people(people, monkeypatch):
     await components.offboarding.build_indexes()
     read_keys = set()
     get = StorageView.get
-    monkeypatch.setattr(StorageView, "get", lambda view, key: read_keys.add(key.split("/")[-1]) or get(view, key))
+    is_offboarding = ContextVar("is_offboarding", default=False)  # the node's background scans read every token
+    is_offboarding.set(True)
+
+    def record_read(view, key):
+        if is_offboarding.get():
+            read_keys.add(key.split("/")[-1])
+        return get(view, key)
+
+    monkeypatch.setattr(StorageView, "get", record_read)
     await people.offboard(people.ann)
     is_read = [components.tokens.compute_key(auth.client_token) in read_keys for auth in (people.ann, people.bob)]
     assert is_read == [True, False]
