@@ -23,6 +23,7 @@ class RecoveryOptions:
     read_share: ShareReader = lambda _number, _threshold: ""
     use_recovery_keys: bool = False
     repeats_only_revocations: bool = False
+    allows_renames: bool = False
     on_progress: ProgressCallback = lambda _phase, _count, _total: None
     now: Callable[[], float] = time.time
     is_drill: bool = False

@@ -1,19 +1,37 @@
-"""Reject a restore that would rename a mount or namespace out of a policy's restriction, but not out of its grant."""
+"""Find the mounts and namespaces that a restore renames out of a policy's restriction, but not out of its grant."""
 
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.policy.mistakes.renames import find_granted_path, list_escaped_paths
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.restore.placement import LATER_SUFFIX, RESTORED_SUFFIX
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.errors import NotFound
 
 
-async def require_kept_restrictions(restored: NamespaceTree, renames: Iterable[str]) -> None:
-    """Raise BadRequest if a path that the restore has chosen escapes a restriction. `renames` are the report's."""
+class Escape(NamedTuple):
+    """A rename after which one policy grants what another one restricted. All four include their namespace's path."""
+
+    old_path: str
+    new_path: str
+    restricting_policy: str
+    granting_policy: str
+
+    def describe(self) -> str:
+        """Return the cause, for an error or a warning."""
+        return (
+            f"two mounts or namespaces need the path {self.old_path}, and at {self.new_path} the policy "
+            f'"{self.granting_policy}" would grant what "{self.restricting_policy}" restricts at {self.old_path}'
+        )
+
+
+async def list_escapes(restored: NamespaceTree, renames: Iterable[str]) -> list[Escape]:
+    """Check the paths that a restore or a recovery has chosen. `renames` are those of its report."""
+    escapes = []
     for rename in sorted(renames):
         old_path, _, new_path = rename.partition(" -> ")
         if not new_path.endswith("/") or not any(f"{each}/" in new_path for each in (LATER_SUFFIX, RESTORED_SUFFIX)):
@@ -23,14 +41,10 @@ async def require_kept_restrictions(restored: NamespaceTree, renames: Iterable[s
             for namespace in (each for each in lineage.chain if old_path.startswith(each.path)):
                 paths = (old_path.removeprefix(namespace.path), new_path.removeprefix(namespace.path))
                 with restored.keep_open(namespace.id) as runtime:
-                    escape = await _find_escape(runtime.components.policies, *paths)
-                if escape:
-                    restricting, granting = (namespace.path + name for name in escape)
-                    raise BadRequest(
-                        f"the snapshot was not restored: two mounts or namespaces need the path {old_path}, and at "
-                        f'{new_path} the policy "{granting}" would grant what "{restricting}" restricts now. First '
-                        f"move or delete the current {old_path}"
-                    )
+                    names = await _find_escape(runtime.components.policies, *paths)
+                if names:
+                    escapes.append(Escape(old_path, new_path, *(namespace.path + name for name in names)))
+    return escapes
 
 
 async def _find_escape(policies: PolicyStore, old_path: str, new_path: str) -> tuple[str, str] | None:

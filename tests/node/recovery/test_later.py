@@ -287,3 +287,50 @@ async def test_crl_number_exceeds_every_number_that_was_published_later(rig, rot
     await rig.recover(f"-to-index={index}")
     async with rig.run_recovered(old) as new:
         assert await read_crl_number(new, "crl") > published > 4
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "new_path"),
+    [
+        ("sys/mounts/shop", {"type": "kv"}, "shop-later/"),
+        ("sys/mounts/shop", {"type": "transit"}, "shop-restored/"),
+        ("sys/namespaces/shop", {}, "shop-restored/"),
+    ],
+)
+async def test_rename_that_escapes_a_restriction_needs_consent(rig, path, fields, new_path):
+    async with rig.run_source() as old:
+        await old.request("update", path, **fields)
+        await old.request("update", "sys/policies/acl/reader", policy='path "*" { capabilities = ["read"] }')
+        unrestricted_index = await old.put("a")
+        await old.request("update", "sys/policies/acl/block", policy='path "shop/*" { capabilities = ["deny"] }')
+        index = await old.put("b")
+        await old.request("delete", path)
+        for namespace_id in old.core.namespaces.store.records_view.list_page():
+            await finish_deletion(old.core.namespaces, namespace_id)
+        await old.request("update", path, **fields)
+        await old.archive()
+    cause = f'at {new_path} the policy "reader" would grant what "block" restricts at shop/'
+    for target in (index, unrestricted_index):  # a later policy stays, and so does its restriction
+        code, _, error = await rig.command("-yes", f"-to-index={target}")
+        assert (code, cause in error, "-allow-renames" in error) == (1, True, True)
+    report = await rig.recover(f"-to-index={index}", "-allow-renames")
+    assert report["credentials"]["renamed"] == [f"shop/ -> {new_path}"]
+    assert [cause in warning for warning in report["warnings"]].count(True) == 1
+    async with rig.run_recovered(old) as new:  # the remedy works on hold
+        token = (await new.request("update", "auth/token/create", policies=["reader", "block"])).auth.client_token
+        denial = f'path "{new_path}*" {{ capabilities = ["deny"] }}'
+        await new.request("update", "sys/policies/acl/block", policy=denial)
+        assert isinstance(await new.expect_error("read", f"{new_path}keys/a", token=token), PermissionDenied)
+
+
+async def test_rename_within_a_restriction_needs_no_consent(rig):
+    async with rig.run_source() as old:
+        await old.request("update", "sys/mounts/shop", type="kv")
+        await old.request("update", "sys/policies/acl/reader", policy='path "*" { capabilities = ["read"] }')
+        await old.request("update", "sys/policies/acl/block", policy='path "shop*" { capabilities = ["deny"] }')
+        index = await old.put("a")
+        await old.request("delete", "sys/mounts/shop")
+        await old.request("update", "sys/mounts/shop", type="kv")
+        await old.archive()
+    report = await rig.recover(f"-to-index={index}")
+    assert report["credentials"]["renamed"] == ["shop/ -> shop-later/"]

@@ -47,7 +47,7 @@ def _list_backups(context: Context) -> int:
     flags = context.flags
     if not flags.get_string("from"):
         raise UsageFailed("Specify -from")
-    for name in ("only-revocations", "recovery-keys", "to-index", "to-time", "yes"):
+    for name in ("allow-renames", "only-revocations", "recovery-keys", "to-index", "to-time", "yes"):
         if flags.is_provided(name):
             raise UsageFailed(f"-{name} does not apply to -list")
     process_memory.disable_core_dumps()
@@ -97,6 +97,7 @@ def _recover(context: Context, offline_run: OfflineRun) -> RecoveryResult:
         read_share=offline_run.read_share,
         use_recovery_keys=flags.get_bool("recovery-keys"),
         repeats_only_revocations=flags.get_bool("only-revocations"),
+        allows_renames=flags.get_bool("allow-renames"),
         on_progress=offline_run.show_phase,
     )
     try:
@@ -140,6 +141,12 @@ Exit codes: 0 written or listed, 2 plan printed, 1 error. After 1 or 2, the stor
     _run_recover,
     flags=(
         FORMAT,
+        Flag(
+            "allow-renames",
+            "With -to-time or -to-index, rename a mount or namespace whose path is taken even if a policy's "
+            "restriction then no longer applies to it.",
+            kind="bool",
+        ),
         BACKUP,
         Flag(
             "config",
