@@ -71,8 +71,11 @@ def _delete_group_alias(tx: Transaction, group_id: str, _alias_id: str, now: int
 
 def list_aliases(backup_tx: Transaction, entity: Entity) -> list[Alias]:
     """Return the aliases in a backup that belong to an entity, or to one that was merged into it."""
-    directories = (f"entity/{entity_id}/" for entity_id in (entity.id, *entity.merged_ids))
-    return [decode_alias(backup_tx.get(each + name) or b"") for each in directories for name in backup_tx.walk(each)]
+    entity_ids = (entity.id, *entity.merged_ids)
+    has_owners = all("/" in name for name in backup_tx.walk("entity/", limit=1))
+    directories = [f"entity/{entity_id}/" for entity_id in entity_ids] if has_owners else ["entity/"]
+    aliases = [decode_alias(backup_tx.get(each + name) or b"") for each in directories for name in backup_tx.walk(each)]
+    return [alias for alias in aliases if alias.owner in entity_ids]
 
 
 async def restore_aliases(view: StorageView, backup: StorageView, now: int) -> None:

@@ -7,6 +7,7 @@ from support.harness.namespaces import list_keys
 from support.harness.node import running_node
 from support.samples.people import People
 
+from strongroom_node.identity.mount_aliases import ENTITY_ALIAS_PREFIX
 from strongroom_node.sdk.errors import PermissionDenied
 
 PASSWORD = "correct-horse"
@@ -152,6 +153,26 @@ async def test_deleting_a_disabled_entity_blocks_its_user_in_the_trash(user, was
     await user.delete(user.entity_path)
     await user.write("sys/trash/auth/local")
     with pytest.raises(PermissionDenied) if is_disabled else nullcontext():
+        await user.authenticate()
+
+
+async def test_deleting_a_disabled_entity_blocks_only_its_user_in_a_backup_without_owners(user):
+    await user.create()
+    await user.create_user("bob")
+    await user.authenticate("bob")
+    components = user.node.core.namespaces.root.components
+    backup = components.identity.get_mount_view(components.mounts.get("auth/local/")).sub_view(ENTITY_ALIAS_PREFIX)
+    await user.delete("sys/auth/local")
+    with backup.transaction() as tx:  # as release 0.10.0 wrote it
+        for key in tx.walk():
+            tx.put(key.partition("/")[2], tx.get(key))
+            tx.delete(key)
+    await tx.commit()
+    await user.delete(user.entity_path)
+    assert len(user.list_blocks()) == 1
+    await user.write("sys/trash/auth/local")
+    assert await user.authenticate("bob")
+    with pytest.raises(PermissionDenied):
         await user.authenticate()
 
 
