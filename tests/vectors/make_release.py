@@ -2,12 +2,17 @@
 
 The commit's own code runs as a Raft node, from the repository's history. `releases/VERSION/` receives its data
 directory, a snapshot, its responses to reads, its interfaces, and the number of fields of each struct. The keys and
-tokens open only this data.
+tokens open only this data. Secret sync and the GCP engine call fake clouds on loopback.
+
+For a trial, a third argument names a directory to use instead of `releases/`.
+
+`lease/tombstone-cutoffs` is not recorded, because a node writes it only 32 days after a deletion.
 """
 
 import json
 import os
 import re
+import socket
 import subprocess
 import sys
 import tarfile
@@ -22,13 +27,17 @@ from joserfc.jwk import ECKey
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
+from support.fakes.gcp.mounts import KEY_ADMIN
 from support.fakes.passkey import SoftwarePasskey
 from support.fakes.public_ca.threaded import obtain_certificate, running_fake_ca
+from support.fakes.sync_clouds import running_stores_for_servers
+from support.harness.polling import wait_for
 from support.samples.stored import CERTIFICATE, KEY, LATER_READS, LATER_WRITES, PEM, READS, WRITES, insert_ids
 from support.servers import released
 from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, create_offline_environment, running_production
 from support.suites import interfaces
 
+RELEASES = Path(__file__).with_name("releases")
 STRICTER_WRITES = {
     "auth/kubernetes/config": {
         **WRITES["auth/kubernetes/config"],
@@ -48,6 +57,8 @@ class Client:
     def send(self, path, body=None, method=None):
         """POST a body, or GET without one. Return the response's bytes, or None for a 4xx status."""
         headers = {"X-Vault-Token": self.token} | ({"X-Vault-Wrap-TTL": "1h"} if path == "sys/wrapping/wrap" else {})
+        if method == "PATCH":
+            headers["Content-Type"] = "application/merge-patch+json"
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         request = urllib.request.Request(f"{self.address}/v1/{path}", content, headers, method=method)
         try:
@@ -79,7 +90,7 @@ class Client:
         return response["keys_base64"]
 
 
-def populate(client):
+def populate(client, stores):
     """Send the writes, and return the requests that read their results, as pairs of path and body."""
     ids = {}
     responses = {}
@@ -101,7 +112,14 @@ def populate(client):
     later_paths += populate_public_certificate(client)
     later_paths += populate_deletions(client)
     populate_blocked_user(client)
-    later_paths += populate_token_fields(client)
+    later_paths += populate_failed_webhook_test(client)
+    later_paths += populate_recoverable_copy(client, stores["aws-sm"])
+    later_reads = [
+        *populate_token_fields(client),
+        *populate_lost_policy(client),
+        *populate_batch_login(client),
+        *populate_expiring_gcp_key(client, stores["gcp-sm"].cloud),
+    ]
     client.request("sys/wrapping/share", {"path": "two/data/app", "data": {"v": 2}, "ttl": "1h"})
     client.request("sys/wrapping/share", {"data": {"v": 3}, "ttl": "1h"})
     client.request("sys/roll-lock", {"id": "abandoned", "ttl": "24h"})
@@ -109,6 +127,7 @@ def populate(client):
     return [
         *((path, None) for path in READS if not path.startswith("totp/code/")),  # a code depends on the time
         *((path, None) for path in later_paths if client.send(path)),
+        *later_reads,
         ("sys/wrapping/share", None),
         ("identity/lookup/entity", log_in_with_role_id(client)),
         ("auth/token/lookup", {"token": "of-ann"}),
@@ -184,9 +203,9 @@ def populate_public_certificate(client):
 
 
 def populate_deletions(client):
-    """Store a deleted user's tombstone, and each kind of entry of the trash. Return the paths that read them."""
+    """Store a deleted user's tombstones and alias, and each kind of trash entry. Return the paths that read them."""
     client.request("auth/userpass/users/former", {"password": "pw-former-1"})
-    client.request("auth/userpass/login/former", {"password": "pw-former-1"})
+    login = client.request("auth/userpass/login/former", {"password": "pw-former-1"})["auth"]
     client.request("auth/userpass/users/former", method="DELETE")
     entries = {"mounts": {"type": "kv"}, "auth": {"type": "approle"}, "namespaces": {}}
     for kind, body in entries.items():
@@ -201,7 +220,7 @@ def populate_deletions(client):
     client.request("auth/closed/users/ann", {"password": "pw-closed-1"})
     client.request("auth/closed/login/ann", {"password": "pw-closed-1"})
     client.request("sys/auth/closed", method="DELETE")  # it takes the alias along
-    return [f"sys/trash/{kind}" for kind in (*entries, "entries")]
+    return [f"identity/entity/id/{login['entity_id']}", *(f"sys/trash/{kind}" for kind in (*entries, "entries"))]
 
 
 def populate_blocked_user(client):
@@ -215,14 +234,87 @@ def populate_blocked_user(client):
 
 
 def populate_token_fields(client):
-    """Store a token role with TTLs, and an orphan with its creator's name. Return the paths that read them."""
+    """Store a token role with TTLs, and an orphan with its creator's name. Return the requests that read them."""
     client.request("auth/token/roles/timed", {"token_ttl": "1h", "token_max_ttl": "2h"})
     client.request("sys/policies/acl/orphans", {"policy": 'path "auth/token/create-orphan" { policy = "sudo" }'})
     client.request("auth/userpass/users/cy", {"password": "pw-cy-1", "token_policies": ["orphans"]})
     person = Client(client.address)
     person.token = client.request("auth/userpass/login/cy", {"password": "pw-cy-1"})["auth"]["client_token"]
-    person.request("auth/token/create-orphan", {})
-    return ["auth/token/roles/timed"]
+    orphan = person.request("auth/token/create-orphan", {})["auth"]["client_token"]
+    return [("auth/token/roles/timed", None), ("auth/token/lookup", {"token": orphan})]
+
+
+def populate_lost_policy(client):
+    """Store the lease of a token whose user has lost a policy. Return the requests that read it."""
+    client.request("sys/policies/acl/otp", {"policy": 'path "ssh/creds/otp" { capabilities = ["update"] }'})
+    client.request("auth/userpass/users/demoted", {"password": "pw-demoted-1", "token_policies": ["otp"]})
+    login = client.request("auth/userpass/login/demoted", {"password": "pw-demoted-1"})["auth"]
+    person = Client(client.address)
+    person.token = login["client_token"]
+    lease_id = person.request("ssh/creds/otp", WRITES["ssh/creds/otp"])["lease_id"]
+    client.request("auth/userpass/users/demoted", {"token_policies": ["team"]})
+    wait_for(lambda: login["accessor"] not in client.request("auth/token/accessors?list=true")["data"]["keys"])
+    return [("sys/leases/lookup", {"lease_id": lease_id})]
+
+
+def populate_batch_login(client):
+    """Store a deleted role's batch tombstone. Return the requests that read a batch token of the role's successor."""
+    role_path = "auth/approle/role/replaced"
+    role = {"token_type": "batch", "role_id": "replaced-role-id"}
+    client.request(role_path, role)
+    client.request(role_path, method="DELETE")
+    client.request(role_path, role)
+    secret_id = client.request(f"{role_path}/secret-id", {})["data"]["secret_id"]
+    login = client.request("auth/approle/login", {"role_id": role["role_id"], "secret_id": secret_id})["auth"]
+    return [("auth/token/lookup", {"token": login["client_token"]})]
+
+
+def populate_failed_webhook_test(client):
+    """Store a webhook whose test has failed. Return the paths that read it."""
+    path = "sys/events/webhooks/failing"
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.254", 0))  # no test's server uses this address, to which a later restore sends an event
+        host, port = reserved.getsockname()
+        client.request(path, {"url": f"http://{host}:{port}", "event_types": ["control-group/*"]})
+        result = client.request(f"{path}/test", {})["data"]
+    if result["delivered"]:
+        raise SystemExit("the webhook's test did not fail")
+    return [f"{path}/status"]
+
+
+def populate_recoverable_copy(client, aws_store):
+    """Store the association of a deleted secret whose copy is in AWS' recovery window. Return the paths that read it.
+
+    Sync is then disabled, because a node that opens or restores this data would otherwise call the real AWS.
+    """
+    path = "sys/sync/destinations/aws-sm/main"
+    client.request(path, aws_store.settings)
+    client.request("two/data/synced", {"data": {"v": 1}})
+    client.request(f"{path}/associations/set", {"mount": "two", "secret_name": "synced"})
+    wait_for(aws_store.read_values)
+    client.request("two/metadata/synced", method="DELETE")
+    wait_for(lambda: aws_store.cloud.recoverable_names)
+
+    def list_statuses():
+        associations = client.request(f"{path}/associations")["data"]["associated_secrets"]
+        return [association["sync_status"] for association in associations.values()]
+
+    wait_for(lambda: "PENDING" not in list_statuses(), list_statuses)
+    client.request("sys/sync/config", {"disabled": True}, method="PATCH")
+    return ["sys/sync/config", path, f"{path}/associations"]
+
+
+def populate_expiring_gcp_key(client, gcp):
+    """Store the lease of a GCP key whose lifetime an organization policy limits. Return the requests that read it."""
+    credentials = gcp.iam.add_key(gcp.iam.add_account("strongroom", KEY_ADMIN)).file
+    account = {"service_account_email": gcp.iam.add_account("app").email, "secret_type": "service_account_key"}
+    client.request("gcp/config", {"credentials": credentials})
+    client.request("gcp/static-account/app", account)
+    gcp.iam.key_lifetime_seconds = 8 * 3600
+    response = client.request("gcp/static-account/app/key", {})
+    if response["lease_duration"] > gcp.iam.key_lifetime_seconds:
+        raise SystemExit("the lease of the GCP key outlasts the key")
+    return [("gcp/static-account/app", None), ("sys/leases/lookup", {"lease_id": response["lease_id"]})]
 
 
 def populate_restore_report(client):
@@ -245,6 +337,8 @@ def record_read(client, path, body):
     data = response.get("data", response)
     if path.endswith("/lookup"):
         data.pop("ttl", None)  # counts down
+    if path.startswith("sys/events/webhooks/") and path.endswith("/status"):
+        data = {"delivered": data["delivered"]}  # a restore queues an event, which changes the rest
     return {"path": path, "body": body, "data": data}
 
 
@@ -274,13 +368,13 @@ def remove_owner(member):
     return member
 
 
-def record(commit, work, output):
+def record(commit, work, output, stores):
     command = released.unpack(work, commit)
     with running_production(work / "server", binary=command) as server:
         client = Client(server.address)
         shares = client.initialize()
         populate_restore_report(client)
-        reads = [record_read(client, path, body) for path, body in populate(client)]
+        reads = [record_read(client, path, body) for path, body in populate(client, stores)]
         routes = interfaces.list_routes(client.request("sys/internal/specs/openapi"))
         snapshot = client.send("sys/storage/raft/snapshot")
     listing = interfaces.format_interfaces(routes | list_local_interfaces(work))
@@ -295,13 +389,15 @@ def record(commit, work, output):
         archive.add(work / "server/data", "data", filter=remove_owner)
 
 
-def main(version, revision):
-    output = Path(__file__).with_name("releases") / version
+def main(version, revision, directory=RELEASES):
+    output = Path(directory, version)
     if output.exists():
         raise SystemExit(f"{output} exists, and a release is recorded only once")
     with tempfile.TemporaryDirectory() as work, create_offline_environment() as offline:
         os.environ.update(offline)
-        record(revision, Path(work), output)
+        with running_stores_for_servers(["aws-sm", "gcp-sm"]) as (cloud_environment, stores):
+            os.environ.update(cloud_environment)  # this proxy forwards nothing either
+            record(revision, Path(work), output, stores)
     print(f"recorded {output}")
 
 
