@@ -27,10 +27,10 @@ async def withdraw_shares(
         periods_by_path[f"data/{path}"].append(range(secret.created, until + 1))
 
     def is_erased(link: ShareSource) -> bool:
+        if not link.secret_created:  # a link of release 0.10.0, which may be to any version
+            return any(link.shared_at in period for period in periods_by_path.get(link.path, ()))
         if version_numbers is not None and link.version not in version_numbers:
             return False
-        if not link.secret_created:  # a link of release 0.10.0
-            return any(link.shared_at in period for period in periods_by_path.get(link.path, ()))
         return any(
             link.secret_id == secret.id or link.path == f"data/{path}"
             if link.path

@@ -7,6 +7,7 @@ from support.harness.audit import read_audit_entries, run_audited_node, wait_for
 from support.harness.kv_tools import create_token, dump_folder, get, put
 from support.harness.node import running_node
 
+from strongroom_node.core.shares import Share
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.system.trash.secrets import SecretSource
@@ -295,6 +296,16 @@ async def test_destroying_a_version_withdraws_only_its_links(node, is_in_trash):
         await delete(node)
     await node.request("update", "secret/destroy/team/db", versions=[1, 3])
     assert await list_open(node, *links) == [False, False, True, True]
+
+
+async def test_destroying_a_version_withdraws_the_secrets_links_that_record_no_version(node, monkeypatch):
+    await put(node, "secret/other", 1)
+    links = [await share(node, f"secret/data/{name}") for name in ("team/db", "other")]
+    build_source = Share.build_source
+    unknown = {"secret_id": "", "secret_created": 0, "version": 0}  # as release 0.10.0 stored a link
+    monkeypatch.setattr(Share, "build_source", lambda *arguments: build_source(*arguments)._replace(**unknown))
+    await node.request("update", "secret/destroy/team/db", versions=[3])
+    assert await list_open(node, *links) == [False, True]
 
 
 async def test_deleting_a_version_1_secret_withdraws_its_links(node):
