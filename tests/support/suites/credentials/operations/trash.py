@@ -36,8 +36,10 @@ async def move_to_trash(world: World, item: Item, api_path: str) -> None:
 async def send_to_entry(world: World, method: str, item: Item) -> None:
     namespace, path = locate(item)
     entries = await list_entries(world, namespace, path=path)
-    (entry,) = (each for each in entries if each["id"].endswith(_storage_ids[item]))
-    await world.cluster.request(method, namespace.path + entry["api_path"], id=entry["id"])
+    entries = [each for each in entries if each["id"].endswith(_storage_ids[item])]
+    world.model.require(len(entries) == 1, "is not in the trash exactly once", item)
+    for entry in entries:
+        await world.cluster.request(method, namespace.path + entry["api_path"], id=entry["id"])
 
 
 @operation("transit", 3, key=select("key", where=lambda item: item.exists))
