@@ -204,6 +204,7 @@ def test_containment_and_intersection_agree_with_the_matched_paths():
         ("kv/*", "+/+/prod/*", "kv/+/prod/*", "kv/a/prod/db"),
         (f"kv/{NAME}/*", PROD, f"kv/{NAME}/prod/*", "kv/ann/prod/db"),
         ("kv/app*", PROD, "kv/app/prod/*", "kv/app/prod/db"),
+        ("secret/data/*", "secret/+/hr*", "secret/data/hr*", "secret/data/hr-pay"),
     ],
 )
 def test_denial_that_loses_to_an_overlapping_grant_needs_the_printed_rule(grant, denial, intersection, path):

@@ -54,7 +54,9 @@ def intersect_patterns(first: str, second: str) -> tuple[str, bool] | None:
 
     No pattern narrows a `+` to the names with a prefix, so `a*` and `+/b` give only `a/b`.
     """
-    shorter, longer = sorted((first, second), key=lambda each: (each.count("/"), not each.endswith("*"), len(each)))
+    shorter, longer = sorted(
+        (first, second), key=lambda each: (each.count("/"), not each.endswith("*"), len(each.rpartition("/")[2]))
+    )
     segments = longer.split("/")
     is_complete = True
     for index, part in enumerate(shorter.split("/")):
