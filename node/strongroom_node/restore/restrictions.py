@@ -8,7 +8,6 @@ from typing import NamedTuple
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.policy.mistakes.renames import find_granted_path, list_escaped_paths
 from strongroom_node.policy.store import PolicyStore
-from strongroom_node.restore.placement import LATER_SUFFIX, RESTORED_SUFFIX
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import NotFound
 
@@ -24,17 +23,17 @@ class Escape(NamedTuple):
     def describe(self) -> str:
         """Return the cause, for an error or a warning."""
         return (
-            f"two mounts or namespaces need the path {self.old_path}, and at {self.new_path} the policy "
-            f'"{self.granting_policy}" would grant what "{self.restricting_policy}" restricts at {self.old_path}'
+            f"a mount or namespace of {self.old_path} would be at {self.new_path}, where the policy "
+            f'"{self.granting_policy}" would grant what "{self.restricting_policy}" restricts at its former path'
         )
 
 
 async def list_escapes(restored: NamespaceTree, renames: Iterable[str]) -> list[Escape]:
-    """Check the paths that a restore or a recovery has chosen. `renames` are those of its report."""
+    """Check the `renames` of a report: those that resolve a conflict, and the later moves that stay."""
     escapes = []
     for rename in sorted(renames):
         old_path, _, new_path = rename.partition(" -> ")
-        if not new_path.endswith("/") or not any(f"{each}/" in new_path for each in (LATER_SUFFIX, RESTORED_SUFFIX)):
+        if not new_path.endswith("/"):
             continue
         with suppress(NotFound):  # its namespace is being deleted
             lineage, _ = restored.store.resolve("", new_path)
@@ -56,6 +55,7 @@ async def _find_escape(policies: PolicyStore, old_path: str, new_path: str) -> t
         paths = await policies.offload(partial(list_escaped_paths, stored.name, stored.text, old_path, new_path))
         escaped_paths |= dict.fromkeys(paths, stored.name)
     for stored in stored_policies if escaped_paths else ():
-        if path := await policies.offload(partial(find_granted_path, stored.name, stored.text, escaped_paths)):
+        find_path = partial(find_granted_path, stored.name, stored.text, new_path, escaped_paths)
+        if path := await policies.offload(find_path):
             return escaped_paths[path], stored.name
     return None

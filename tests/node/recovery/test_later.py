@@ -309,7 +309,7 @@ async def test_rename_that_escapes_a_restriction_needs_consent(rig, path, fields
             await finish_deletion(old.core.namespaces, namespace_id)
         await old.request("update", path, **fields)
         await old.archive()
-    cause = f'at {new_path} the policy "reader" would grant what "block" restricts at shop/'
+    cause = f'shop/ would be at {new_path}, where the policy "reader" would grant what "block" restricts'
     for target in (index, unrestricted_index):  # a later policy stays, and so does its restriction
         code, _, error = await rig.command("-yes", f"-to-index={target}")
         assert (code, cause in error, "-allow-renames" in error) == (1, True, True)

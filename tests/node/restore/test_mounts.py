@@ -26,6 +26,11 @@ async def create_kv(node, path: str, value: str) -> None:
     await node.write(f"{path}/a", value=value)
 
 
+async def move_mount(node, source: str, target: str) -> None:
+    runtime = node.core.namespaces.open(node.core.namespaces.store.resolve("", node.prefix)[0].namespace.id)
+    await runtime.mount_manager.move(runtime.components.mounts.get(source), target, "id")
+
+
 async def delete_namespace(node, name: str, *, is_erased=False) -> None:
     await node.delete(f"sys/namespaces/{name}")
     store = node.core.namespaces.store
@@ -59,8 +64,7 @@ async def test_kv_mount_returns_to_its_path_and_displaces_a_later_one(node, chan
     await create_kv(node, "kv", "saved")
     archive = await node.save()
     if change == "moved":
-        mounts = node.core.namespaces.open(node.core.namespaces.store.resolve("", node.prefix)[0].namespace.id)
-        await mounts.mount_manager.move(mounts.components.mounts.get("kv/"), "moved/", "id")
+        await move_mount(node, "kv/", "moved/")
     else:
         await node.delete("sys/mounts/kv")
     await create_kv(node, "kv", "later")
@@ -275,13 +279,43 @@ async def test_rename_that_escapes_a_restriction_is_rejected(node, mount_type, g
     await node.restore(archive)
 
 
-@pytest.mark.parametrize(("denied_path", "is_rejected"), [("shop/keys/*", True), ("shop*", False)])
-async def test_rename_that_escapes_another_policys_restriction_is_rejected(node, denied_path, is_rejected):
-    await node.write("sys/policies/acl/reader", policy='path "*" { capabilities = ["read"] }')
+@pytest.mark.parametrize(
+    ("path", "denied_path", "granted_path", "is_rejected"),
+    [
+        ("shop", "shop/keys/*", "*", True),
+        ("shop", "shop*", "*", False),
+        ("shop", "+/keys/*", "*", False),
+        ("shop", "shop/*", "+/keys/a", True),
+        ("shop", "shop/keys/*", "+/public/*", False),
+        ("team/shop", "team/*", "*", True),
+        ("team/shop", "team/+/hr/*", "+/shop/*", True),
+        ("team/shop", "team/+/hr*", "*", True),
+        ("team/shop", "team/cards/*", "*", False),
+    ],
+)
+async def test_rename_that_escapes_another_policys_restriction_is_rejected(
+    node, path, denied_path, granted_path, is_rejected
+):
+    await node.write("sys/policies/acl/reader", policy=f'path "{granted_path}" {{ capabilities = ["read"] }}')
     await node.write("sys/policies/acl/block", policy=f'path "{denied_path}" {{ capabilities = ["deny"] }}')
-    await node.write("sys/mounts/shop", type="kv")
+    await node.write(f"sys/mounts/{path}", type="kv")
     archive = await node.save()
-    await node.delete("sys/mounts/shop")
-    await node.write("sys/mounts/shop", type="kv")
+    await node.delete(f"sys/mounts/{path}")
+    await node.write(f"sys/mounts/{path}", type="kv")
     with pytest.raises(BadRequest, match=r"reader.* would grant .*block") if is_rejected else nullcontext():
         await node.restore(archive)
+
+
+@pytest.mark.parametrize(("denied_path", "is_rejected"), [("hr/*", True), ("+/export/*", False)])
+async def test_later_move_that_escapes_a_restored_restriction_is_rejected(node, denied_path, is_rejected):
+    await node.write("sys/policies/acl/reader", policy='path "*" { capabilities = ["read"] }')
+    await node.write("sys/policies/acl/block", policy=f'path "{denied_path}" {{ capabilities = ["deny"] }}')
+    await node.write("sys/mounts/hr", type="transit")
+    archive = await node.save()
+    await node.write("sys/policies/acl/block", policy='path "people/*" { capabilities = ["deny"] }')
+    await move_mount(node, "hr/", "people/")
+    if is_rejected:
+        with pytest.raises(BadRequest, match=r"hr/ would be at .*people/.*move it back"):
+            await node.restore(archive)
+        await move_mount(node, "people/", "hr/")
+    await node.restore(archive)

@@ -143,8 +143,8 @@ Exit codes: 0 written or listed, 2 plan printed, 1 error. After 1 or 2, the stor
         FORMAT,
         Flag(
             "allow-renames",
-            "With -to-time or -to-index, rename a mount or namespace whose path is taken even if a policy's "
-            "restriction then no longer applies to it.",
+            "With -to-time or -to-index, continue even if a mount or namespace gets another path than it had, and so "
+            "escapes a policy's restriction.",
             kind="bool",
         ),
         BACKUP,
