@@ -82,7 +82,9 @@ def build_headline(result: Result, encryption_result: Result | None = None) -> l
             get_encryption_cost(encryption_result, name, encryption.TARGET_SIZE)
             for name in (encryption.CACHE.format(LABELS[OURS]), encryption.HVAC)
         )
-        title = "Encrypt 32 bytes, client and server: our client's cached key, or hvac. That client works with OpenBao too"
+        title = (
+            "Encrypt 32 bytes, client and server: our client's cached key, or hvac. That client works with OpenBao too"
+        )
         costs.append(Cost(title, f"{ours:,.1f} µs", f"{theirs:,.0f} µs", theirs / ours))
     return [tabulate_costs(costs)]
 
