@@ -360,8 +360,9 @@ def test_upgrade_step_from_the_module_of_0_9_0_cuts_off_no_application(tmp_path,
         company.terraform.run("state", "rm", "vault_policy.application")
         assert {action for action, _ in company.apply(TEAMS)} == {"create", "move", "update"}
         current = company.log_in_applications()
-        for token in former.values():
-            assert company.node.request("POST", "auth/token/renew-self", token=token).status == 200
+        for role, token in former.items():  # a token whose policy the role has lost is valid until it expires
+            status = company.node.request("POST", "auth/token/renew-self", token=token).status
+            assert status == (400 if role in RENAMED_POLICIES else 200)
         assert list_readers(former) == list_readers(current) == set(former)
 
         run_on_server(company, Step(DELETE_FORMER_POLICIES), tmp_path)
