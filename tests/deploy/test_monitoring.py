@@ -130,6 +130,7 @@ def test_on_call_policy_allows_the_runbook_commands():
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(900)  # evaluating the rules takes up to two minutes of CPU time
 def test_promtool_accepts_the_rules_and_each_alert_fires_on_its_cause():
     promtool = package("promtool")
     folder = DEPLOY / "monitoring"
