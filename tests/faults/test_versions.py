@@ -176,12 +176,15 @@ def test_old_node_follows_a_restore_that_keeps_the_keys_and_crl_numbers(cluster:
     cluster.root(new, "POST", "pki/root/generate/internal", {"common_name": "ca", "key_type": "ec"})
     _, archive = request_snapshot(cluster, "GET")
     cluster.root(new, "GET", "pki/crl/rotate")
+    latest_crl = cluster.root(new, "GET", "pki/crl").raw
     cluster.root(new, "POST", "sys/rotate")
     nonce = cluster.root(new, "PUT", "sys/rekey/init", {}).body["nonce"]
     share = {"key": cluster.recovery_shares[0], "nonce": nonce}
     assert cluster.root(new, "PUT", "sys/rekey/update", share).body["complete"]
     term = cluster.root(new, "GET", "sys/key-status").data["term"]
     assert request_snapshot(cluster, "POST", archive)[0] == 204
+    assert cluster.root(old, "GET", "pki/crl").raw == latest_crl
+    cluster.root(new, "GET", "pki/crl/rotate")
     crl = x509.load_der_x509_crl(cluster.root(old, "GET", "pki/crl").raw)
     assert crl.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 3
     restart_with(cluster, old, released)
