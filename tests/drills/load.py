@@ -242,10 +242,12 @@ class BalancedLoad(Load):
 @contextlib.asynccontextmanager
 async def running_balanced_load(cluster: Cluster):
     """Run a load through a load balancer. No request may fail, and the history is checked afterwards."""
-    balancer = Balancer([node.port for node in cluster])
+    balancer = Balancer([node.tls[0] if node.tls else node.port for node in cluster])
     await balancer.start()
     load = BalancedLoad(cluster)
     load.balancer = Node("front", cluster.folder, balancer.port, 0)
+    if tls := next(iter(cluster)).tls:
+        load.balancer.tls = (balancer.port, tls[1])
     await asyncio.to_thread(load.prepare)
     load.start()
     try:

@@ -11,6 +11,7 @@ from typing import Any
 from drills.load import MOUNT, running_balanced_load, running_load
 from drills.sites import NewSecretWriters, link_second_site
 from drills.stage import REST_SECONDS, Drill, Skipped
+from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.cluster import Cluster, Node
 from support.harness.clusters.upgrades import upgrade_stopped
 from support.servers.released import FIRST, PREVIOUS, RELEASE_COMMITS, ReleaseMissing, unpack
@@ -86,12 +87,12 @@ async def mixed_versions(drill: Drill) -> None:
 
 
 def prepare_upgrade(drill: Drill) -> None:
-    """Start with the previous release, and allow backups and audit files in the drill's directory."""
+    """Start with the previous release and TLS, and allow backups and audit files in the drill's directory."""
     prepare(drill)
     folder = drill.cluster.folder
     (folder / "bucket").mkdir()
     drill.cluster.extra += f'snapshot_dirs = ["{folder}/bucket"]\naudit_file_dirs = ["{folder}"]\n'
-    drill.cluster.extra += f'audit "file" "main" {{ options {{ file_path = "{folder}/audit.log" }} }}\n'
+    add_audited_tls_listeners(drill)
 
 
 async def upgrade(drill: Drill) -> None:
