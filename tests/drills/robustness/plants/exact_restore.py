@@ -1,6 +1,6 @@
 """A restore keeps the snapshot's tokens, and so revives those that were revoked since.
 
-The later tokens and leases stay, because their loss would end the run before its history is checked.
+The later tokens stay, because the check of the history would otherwise report their loss first.
 """
 
 from unittest.mock import patch
