@@ -15,6 +15,7 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.move import MountTransaction, SecretMover, is_copy_of
 from strongroom_node.engines.kv.record import SecretMetadata
+from strongroom_node.engines.kv.shares import withdraw_path_only_shares
 from strongroom_node.engines.kv.store import load_config
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
@@ -261,6 +262,10 @@ async def move_secrets(engine: SystemEngine, request: Request) -> Response:
         audit_accesses(components.audit, caller, move.iter_accesses()),
         components.event_feed.retention.reserve_room(),
     ):
+        if not move.mover.is_copy:
+            now = source.engine.now()
+            leaving = ((item.name, item.secret, now) for item in move.checked_secrets)
+            await withdraw_path_only_shares(source.engine, leaving)
         for location in (source, target):
             components.mounts.require_mounted(location.engine.mount, location.path)
         with source.engine.view.transaction() as tx:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.catalog import has_secret, read_secret_metadata
 from strongroom_node.engines.kv.engine import METADATA, KVEngine
+from strongroom_node.engines.kv.shares import withdraw_path_only_shares
 from strongroom_node.engines.kv.store import list_data_keys, load_secret
 from strongroom_node.engines.kv.trash import TrashedSecret, decode_trashed, erase_entries, restore_secret
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, SecretFilter, Visibility, get_folder
@@ -227,6 +228,8 @@ async def restore_deleted_secret(engine: SystemEngine, request: Request) -> Resp
         SecretAccess(Operation.CREATE, trash.mount, trash.build_secret_path("data", target.path)),
     )
     async with audit_accesses(components.audit, caller, accesses):
+        if target.name != source.name:
+            await withdraw_path_only_shares(trash.engine, [(source.name, secret, entry.record.removed_at)])
         components.mounts.require_mounted(trash.mount, source.path)
         with trash.view.transaction() as tx:
             if (packed := tx.get(TRASH + entry.id)) is None:

@@ -1,13 +1,13 @@
 """A deleted secret returns as it was, for a caller who could delete it and can read and create it."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 from support.harness.audit import read_audit_entries, run_audited_node, wait_for_entries
 from support.harness.kv_tools import create_token, dump_folder, get, put
 from support.harness.node import running_node
 
-from strongroom_node.core.shares import Share
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.system.trash.secrets import SecretSource
@@ -298,14 +298,42 @@ async def test_destroying_a_version_withdraws_only_its_links(node, is_in_trash):
     assert await list_open(node, *links) == [False, False, True, True]
 
 
-async def test_destroying_a_version_withdraws_the_secrets_links_that_record_no_version(node, monkeypatch):
+async def share_by_path_only(node, path):
+    """Create a link as release 0.10.0 stored it."""
+    with mock.patch("strongroom_node.system.kv_tools.shares._identify_version", return_value=("", 0, 0)):
+        return await share(node, path)
+
+
+async def test_destroying_a_version_withdraws_the_secrets_links_that_record_no_version(node):
     await put(node, "secret/other", 1)
-    links = [await share(node, f"secret/data/{name}") for name in ("team/db", "other")]
-    build_source = Share.build_source
-    unknown = {"secret_id": "", "secret_created": 0, "version": 0}  # as release 0.10.0 stored a link
-    monkeypatch.setattr(Share, "build_source", lambda *arguments: build_source(*arguments)._replace(**unknown))
+    links = [await share_by_path_only(node, f"secret/data/{name}") for name in ("team/db", "other")]
     await node.request("update", "secret/destroy/team/db", versions=[3])
     assert await list_open(node, *links) == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "stays_open"),
+    [
+        ("sys/move", {"to": "secret/moved"}, False),
+        ("sys/move", {"to": "other/moved"}, False),
+        ("sys/move", {"from": "secret/team/", "to": "secret/moved/", "batched": True}, False),
+        ("sys/move", {"to": "secret/moved", "copy": True}, True),
+        ("sys/move", {"to": "secret/moved", "dry_run": True}, True),
+        (f"{TRASH}/team/db", {"to": "secret/moved"}, False),
+        (f"{TRASH}/team/db", {"to": "secret/moved", "dry_run": True}, True),
+        (f"{TRASH}/team/db", {}, True),
+    ],
+)
+async def test_link_that_records_only_a_path_ends_when_its_secret_gets_another(node, path, fields, stays_open):
+    await node.request("update", "sys/mounts/other", type="kv-v2")
+    await put(node, "secret/neighbour", 1)
+    links = [await share_by_path_only(node, f"secret/data/{name}") for name in ("team/db", "neighbour")]
+    if path == "sys/move":
+        fields = {"from": "secret/team/db"} | fields
+    else:
+        await delete(node)
+    await node.request("update", path, **fields)
+    assert await list_open(node, *links) == [stays_open, True]
 
 
 async def test_deleting_a_version_1_secret_withdraws_its_links(node):
