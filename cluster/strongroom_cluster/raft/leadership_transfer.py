@@ -8,14 +8,7 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
-
-
-def _rank_successor(peer: FollowerProgress) -> tuple[bool, bool, tuple[Severity, bool, bool], int]:
-    """Return a key by which better successors sort first. One that cannot read may not catch up before the timeout."""
-    conditions = peer.conditions
-    return conditions.severity >= Severity.REJECTING, not conditions.can_read, conditions.rank, -peer.match_index
 
 
 class LeadershipTransfer:
@@ -32,16 +25,32 @@ class LeadershipTransfer:
         """Start a transfer and return its target, by default the healthiest voter. Raises ProposalRejected."""
         if not self._raft.is_established_leader:
             raise ProposalRejected("this node is not the leader")
-        progress = self._configuration.progress
         candidates = [name for name in self.list_candidates() if target in {None, name}]
         if not candidates:
             raise ProposalRejected("no connected voter with free disk space and a working disk can take over")
         # Among equals, the next name wins, so that repeated step-downs reach every voter.
-        successor = min(candidates, key=lambda name: (_rank_successor(progress[name]), name < self._context.name))
+        successor = min(candidates, key=lambda name: (self._rank_successor(name), name < self._context.name))
         self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
         self.successor = successor
         self._started_at = now()
         return successor
+
+    def _rank_successor(self, name: str) -> tuple[bool, bool, bool, tuple[Severity, bool, bool], int]:
+        """Return a key by which better successors sort first.
+
+        A frozen or partitioned voter stays connected, and its last report may be healthy. One that cannot read may not
+        catch up before the timeout.
+        """
+        peer = self._configuration.progress[name]
+        conditions = peer.conditions
+        silent_seconds = now() - self._raft.get_last_response_time(name, 0.0)
+        return (
+            conditions.severity >= Severity.REJECTING,
+            silent_seconds > self._context.timings.election_timeout_seconds_max,
+            not conditions.can_read,
+            conditions.rank,
+            -peer.match_index,
+        )
 
     def list_candidates(self) -> list[str]:
         """Return the voters that could take over from this leader."""

@@ -206,6 +206,18 @@ def test_healthy_voter_is_preferred_in_an_election_and_a_transfer(position, is_t
     assert followers[0].core.raft.term == term + 1
 
 
+@pytest.mark.parametrize("position", [0, 1])
+@pytest.mark.parametrize("condition", [None, Condition.CLOCK_WRONG, Condition.READS_FAILING])
+def test_requested_transfer_avoids_a_voter_that_is_connected_but_silent(position, condition):
+    world, leader_node, followers = start_cluster(has_load=False)
+    drop_messages(followers.pop(position), object)
+    if condition:
+        add_condition(followers[0], condition)
+    world.run_for(1)
+    assert leader_node.core.start_leadership_transfer() == followers[0].name
+    assert world.run_for(1, lambda: followers[0].core.may_propose)
+
+
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_repeated_step_downs_reach_every_voter(nodes):
     world, _, _ = start_cluster(nodes, has_load=False)
