@@ -54,9 +54,10 @@ def _check_watches(cluster: Cluster, token: str) -> None:
 
 def _check_restore(cluster: Cluster, token: str) -> None:
     leader = cluster.leader()
-    usage, archive = (cluster.root(leader, "GET", path) for path in ("sys/usage/namespace", SNAPSHOT))
-    cluster.root(leader, "DELETE", "sys/namespaces/b")
+    archive = cluster.root(leader, "GET", SNAPSHOT)
     cluster.root(leader, "PUT", "sys/namespaces/later", {})
+    usage = cluster.root(leader, "GET", "sys/usage/namespace")
+    cluster.root(leader, "DELETE", "sys/namespaces/b")
     cluster.root(leader, "PUT", "sys/namespaces/api-lock/lock/a", {})
     for node in cluster:
         statuses = [
@@ -72,5 +73,5 @@ def _check_restore(cluster: Cluster, token: str) -> None:
             lambda node=node: node.request("GET", f"a/c/{SECRET}", token=token).status == 200, "it is restored"
         )
         assert cluster.root(node, "GET", f"b/{SECRET}").data["data"] == {"owner": "b/"}
-        assert node.request("GET", "later/sys/mounts", token=cluster.token).status == 404
+        assert node.request("GET", "later/sys/mounts", token=cluster.token).status == 200  # a younger one stays
         assert cluster.root(node, "GET", "sys/usage/namespace").data == usage.data | {"bytes": restored_bytes}
