@@ -63,7 +63,7 @@ async def test_work_between_event_loop_yields_does_not_grow_with_the_number_of_r
     for module in (acl_cache, policy_parsing):  # a small inline compilation would hide the rest of a request
         monkeypatch.setattr(module, "INLINE_CHARACTERS_MAX", 1000)
     for module, name in BATCH_SIZES:
-        monkeypatch.setattr(module, name, 10)  # so few that it hardly matters whether a slice finds them cached
+        monkeypatch.setattr(module, name, 5)  # so few that a record's cache state or position in a slice hardly matters
     crowd = ROW_CROWDS[kind]
     few = await measure(crowd, RECORDS)
     budgets = {
