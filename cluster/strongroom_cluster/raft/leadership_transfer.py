@@ -45,8 +45,8 @@ class LeadershipTransfer:
         conditions = peer.conditions
         silent_seconds = now() - self._raft.get_last_response_time(name, 0.0)
         return (
-            conditions.severity >= Severity.REJECTING,
             silent_seconds > self._context.timings.election_timeout_seconds_max,
+            conditions.severity >= Severity.REJECTING,
             not conditions.can_read,
             conditions.rank,
             -peer.match_index,

@@ -207,7 +207,7 @@ def test_healthy_voter_is_preferred_in_an_election_and_a_transfer(position, is_t
 
 
 @pytest.mark.parametrize("position", [0, 1])
-@pytest.mark.parametrize("condition", [None, Condition.CLOCK_WRONG, Condition.READS_FAILING])
+@pytest.mark.parametrize("condition", [None, Condition.CLOCK_WRONG, Condition.READS_FAILING, Condition.AUDIT_FAILING])
 def test_requested_transfer_avoids_a_voter_that_is_connected_but_silent(position, condition):
     world, leader_node, followers = start_cluster(has_load=False)
     drop_messages(followers.pop(position), object)
