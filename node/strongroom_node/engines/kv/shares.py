@@ -2,7 +2,7 @@
 
 A link records its secret's ID, which a move within the mount keeps, and its creation time, which every move keeps. A
 copy keeps that time too, so erasing one in another mount also withdraws the earlier links to its original.
-A link of release 0.10.0 records only a path, so it is withdrawn as soon as its secret gets another one.
+A link of KV v1 or of release 0.10.0 records only a path, so it is withdrawn as soon as its secret gets another one.
 """
 
 from collections import defaultdict
@@ -58,6 +58,7 @@ async def _load_path_filter(secrets: Iterable[ErasedSecret]) -> Callable[[ShareS
     periods_by_path: defaultdict[str, list[range]] = defaultdict(list)
     async for path, secret, until in iter_time_sliced(secrets):
         periods_by_path[f"data/{path}"].append(range(secret.created, until + 1))
+        periods_by_path[path].append(range(secret.created + 1))  # in KV v1, until the upgrade created its record
     return lambda link: any(link.shared_at in period for period in periods_by_path.get(link.path, ()))
 
 

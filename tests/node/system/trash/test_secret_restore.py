@@ -336,6 +336,25 @@ async def test_link_that_records_only_a_path_ends_when_its_secret_gets_another(n
     assert await list_open(node, *links) == [stays_open, True]
 
 
+@pytest.mark.parametrize("end", ["destroy", "erase", "move"])
+async def test_link_to_a_version_1_secret_ends_with_it_after_the_mounts_upgrade(node, end):
+    await node.request("update", "sys/mounts/plain", type="kv")
+    for name in ("a", "b"):
+        await node.request("update", f"plain/{name}", k="v")
+    links = [await share(node, path) for path in ("plain/a", "plain/b")]
+    node.time += 1
+    await node.request("update", "sys/mounts/plain/tune", options={"version": "2"})
+    assert await list_open(node, *links) == [True, True]
+    if end == "destroy":
+        await node.request("update", "plain/destroy/a", versions=[1])
+    elif end == "erase":
+        await node.request("delete", "plain/metadata/a")
+        await node.request("delete", "sys/trash/secrets/plain/a")
+    else:
+        await node.request("update", "sys/move", **{"from": "plain/a", "to": "secret/a"})
+    assert await list_open(node, *links) == [False, True]
+
+
 async def test_deleting_a_version_1_secret_withdraws_its_links(node):
     await node.request("update", "sys/mounts/plain", type="kv")
     for name in ("a", "b"):
