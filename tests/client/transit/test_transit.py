@@ -7,8 +7,8 @@ import subprocess
 import sys
 
 import pytest
-from support.broker.bench import AuditRecorder
 from support.fakes.scripted_http import fail, respond
+from support.harness.audit import AuditRecorder
 from support.harness.clients.transit_relay import CACHE_POLICY, SERVER_POLICY
 from support.harness.clocks import InstantClock
 from support.servers.server import clean_environment

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import h11
 from support.broker.fakes import FakeAPI, create_ca, create_server_context, write_server_identity
+from support.harness.audit import AuditRecorder
 from support.harness.edge import edge
 from support.harness.node import running_node
 from support.servers.server import free_port
@@ -30,7 +31,6 @@ from strongroom_node.broker.manifest import is_tool_ca_variable
 from strongroom_node.cli.launcher.supervisor import _FixedToken
 from strongroom_node.cli.secret_files.reserved_names import find_effect
 from strongroom_node.telemetry.log import LogSettings, ServerLog
-from strongroom_storage.write_future import WriteFuture
 
 KEY = "MARKED-key-0123456789"
 HOST = "api.example.test"
@@ -148,17 +148,6 @@ class RunningBroker:
     async def request(self, line: str, *headers: str, password: str | None = None, **options) -> Reply:
         """Send one request through a new tunnel."""
         return await (await self.open_tunnel(password=password)).request(line, *headers, **options)
-
-
-class AuditRecorder:
-    def __init__(self) -> None:
-        self.entries = []
-
-    def record(self, records, *, is_urgent=False):
-        self.entries += [json.loads(body) for _, body in records]
-        future = WriteFuture()
-        future.resolve(0)
-        return future
 
 
 class BrokerBench:

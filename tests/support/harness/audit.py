@@ -12,6 +12,7 @@ from support.harness.node import running_node
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.runtime.host import HostServices
+from strongroom_storage.write_future import WriteFuture
 
 _MARKER_NUMBERS = itertools.count()
 
@@ -41,3 +42,14 @@ async def wait_for_entries(node, folder: Path) -> None:
     async with asyncio.timeout(60):
         while sum(entry["request"].get("path") == marker for entry in read_audit_entries(folder / "audit.log")) < 2:
             await asyncio.sleep(0.005)
+
+
+class AuditRecorder:
+    def __init__(self) -> None:
+        self.entries = []
+
+    def record(self, records, *, is_urgent=False):
+        self.entries += [json.loads(body) for _, body in records]
+        future = WriteFuture()
+        future.resolve(0)
+        return future
